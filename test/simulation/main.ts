@@ -18,7 +18,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --trace          print every event
   --self-managed   replicas that bootstrap a cluster, and come and go. Not with the next options
   --bootstrap      the beginning of static and self-managed clusters, also from backups. Likewise
-  --repair         self-managed clusters that lose their majority, and are repaired. Likewise
+  --repair         static and self-managed clusters that lose their majority. Likewise
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}

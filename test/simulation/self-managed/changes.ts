@@ -27,7 +27,8 @@ export function checkChange(
 ): void {
   const { cluster } = leader;
   const isStepOfVoters = textOf(before) !== textOf(after);
-  const isByHand = before.voters.some((id) => cluster.removedByHand.has(id) && !isIn(after, id));
+  const isRemoved = (id: MemberId) => cluster.removedByHand.has(id) && !isIn(after, id);
+  const isByHand = world.profile.isStatic || before.voters.some(isRemoved);
   // The second half of a joint change has no choice, and only drops a condition.
   if (!isStepOfVoters || isByHand || before.outgoingVoters) return;
   world.count('change: of the voters');

@@ -6,7 +6,8 @@ import type { WorldOptions } from './world.js';
 const SEEDS = 10;
 
 const EXPECTED = [
-  'end: repaired',
+  'end: self-managed, repaired',
+  'end: static, repaired',
   'log: the data of this member are damaged',
   'log: this member has ended, joining again as a new one',
 ];

@@ -16,10 +16,11 @@ import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-li
 import { runSecondClusterCheck } from '../../../src/bootstrap/second-cluster.js';
 import { StaticMember } from '../../../src/bootstrap/static-member.js';
 import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
-import { identifyCluster } from '../../../src/config/initial-cluster.js';
+import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
 import { raisedRevision } from '../../../src/kv/raise-revision.js';
 import type { Clock } from '../../../src/lib/clock.js';
 import type { Logger } from '../../../src/lib/logger.js';
+import { MemberError } from '../../../src/member/errors.js';
 import { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
 import { repairIfDue, type RepairTrigger } from '../../../src/member/membership/repair.js';
@@ -42,6 +43,8 @@ import type { World } from './world.js';
 
 /** The wall clock at the start of the simulation. */
 const EPOCH_MS = 1.8e12;
+/** When systemd starts a static member again that has failed. */
+const RESTART_MS = 1_000;
 
 /**
  * A process with `--join` and its disk. It connects the rules in src/bootstrap to the simulation,
@@ -67,6 +70,10 @@ export class Replica extends Machine {
   process: MemberProcess | null = null;
   /** Null while its peer port is closed. */
   handler: JoinHandler | null = null;
+  /** Its `--initial-cluster-state`, in a static cluster. */
+  clusterState: 'new' | 'existing' = 'new';
+  /** Its `--initial-cluster`. Null: all replicas. */
+  #listed: readonly InitialMember[] | null = null;
   readonly #random: SeededRandom;
   readonly #logger: Logger;
   #volume: Volume;
@@ -111,20 +118,24 @@ export class Replica extends Machine {
   /** Starts a process, unless one runs. */
   launch(): void {
     if (this.status !== 'down' || this.isDoomed || this.isHeldDown) return;
-    const { scheduler, addresses } = this.world;
+    const { scheduler, addresses, profile } = this.world;
     this.start();
     addresses.assign(this);
     scheduler.note(`${this.name} starts at ${this.url}`);
     const starting = new AbortController();
     const onFailure = (error: Error): void => {
       if (error === starting.signal.reason) return;
+      if (profile.isStatic && this.#isObsolete(error)) {
+        this.crash();
+        return this.bootAfter(RESTART_MS);
+      }
       scheduler.fail(new InvariantViolation('unexpected stop', `${this.name}: ${error.stack}`));
     };
     const life = ReplicaLife.start(
       {
         logger: this.#logger,
         start: (start) => this.#startMember(start),
-        setAside: (isKept) => this.#setAside(isKept),
+        setAside: profile.isStatic ? null : (isKept) => this.#setAside(isKept),
         onRejoined: () => undefined,
         onFailure,
       },
@@ -134,6 +145,13 @@ export class Replica extends Machine {
       starting.abort();
       await (await life)?.stop();
     };
+  }
+
+  /** Starts it with an empty data directory, and the options that `member add` has printed. */
+  startAsAdded(listed: readonly InitialMember[]): void {
+    if (this.isHeldDown) this.loseData();
+    [this.clusterState, this.#listed, this.isHeldDown] = ['existing', listed, false];
+    this.launch();
   }
 
   /** Asks the process to stop. Resolves when it has ended, for whatever reason. */
@@ -195,6 +213,15 @@ export class Replica extends Machine {
     this.process?.condition.set(this.process.status !== 'up');
   }
 
+  /** Whether a disaster or a repair explains why a static member has failed. */
+  #isObsolete(error: Error): boolean {
+    const { process } = this;
+    if (process === null) return this.clusterState === 'existing' && error instanceof MemberError;
+    if (process.isDamaged) return isDamage(error);
+    const isReplaced = error instanceof MemberError && error.code === 'MEMBER_REPLACED';
+    return isReplaced && process.cluster.child !== null;
+  }
+
   async #setAside(isKept: boolean): Promise<void> {
     const seen = this.files.get(SEEN_CLUSTER_FILE);
     const clusterId = this.process?.cluster.id ?? 0n;
@@ -234,7 +261,8 @@ export class Replica extends Machine {
       },
     }).catch(async (error: unknown) => {
       this.#endMember('kill');
-      throw process.isDamaged && isDamage(error) ? await this.#replace(error, signal) : error;
+      const isReplaced = process.isDamaged && isDamage(error) && !profile.isStatic;
+      throw isReplaced ? await this.#replace(error, signal) : error;
     });
     process.member = member;
     network.attach(process.id, process, member.peerHandler);
@@ -359,16 +387,18 @@ export class Replica extends Machine {
     if (!profile.isStatic) {
       return { kind: 'selfManaged', voters: profile.voters, allowsBootstrap: true };
     }
-    const listed = replicas.map(({ name, url }) => ({ name, peerURLs: [url] }));
+    const listed = this.#listed ?? replicas.map(({ name, url }) => ({ name, peerURLs: [url] }));
     const cluster = identifyCluster(listed, 'token');
     const memberId = cluster.members.find(({ name }) => name === this.name)?.id ?? 0n;
-    return { ...cluster, kind: 'static', state: 'new', memberId };
+    return { ...cluster, kind: 'static', state: this.clusterState, memberId };
   }
 
   #discovery(): Discovery {
     const { profile, replicas, addresses } = this.world;
     const discovery = addresses.discovery(this, this);
-    const others = replicas.filter((replica) => replica !== this).map(({ url }) => url);
+    const urls =
+      this.#listed?.flatMap(({ peerURLs }) => peerURLs) ?? replicas.map(({ url }) => url);
+    const others = urls.filter((url) => url !== this.url);
     return profile.isStatic ? listOf(others, (url) => discovery.describe(url)) : discovery;
   }
 

@@ -4,6 +4,7 @@ import { request, runClient } from './clients.js';
 import type { Cluster } from './clusters.js';
 import { type FAULTS, startFaults } from './faults.js';
 import { drawProfile, type Profile } from './profile.js';
+import { replaceByHand } from './replace-by-hand.js';
 import type { Replica } from './replica.js';
 import { heal, recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';
@@ -25,10 +26,13 @@ function drawRepair(random: SeededRandom): Profile {
   const drawn = drawProfile(random);
   const voters = random.pick([3, 3, 5]);
   const faults = REPAIR_FAULTS.filter(() => random.chance(0.3));
+  const spares = random.below(3);
+  const isStatic = random.chance(0.35);
   return {
     ...drawn,
+    ...(isStatic && { isStatic, addressChange: 0 }),
     voters,
-    replicas: voters + random.below(3),
+    replicas: isStatic ? voters : voters + spares,
     isTemporary: false,
     discovery: { ...drawn.discovery, maxAgeMs: 0, omission: 0, needsProcess: false },
     faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(1_000, 6_000)])),
@@ -38,9 +42,9 @@ function drawRepair(random: SeededRandom): Profile {
 }
 
 /**
- * Runs one seed in which a self-managed cluster loses its majority, for good or for a while, and an
- * impatient operator repairs it whenever a member agrees. In the end all replicas must serve the
- * last timeline, at revisions above those of all earlier ones.
+ * Runs one seed in which a cluster, static or self-managed, loses its majority, for good or for a
+ * while, and an impatient operator repairs it whenever a member agrees. In the end all replicas
+ * must serve the last timeline, at revisions above those of all earlier ones.
  *
  * @throws InvariantViolation
  */
@@ -54,8 +58,12 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   const { profile, random, clusters } = world;
   world.scheduler.note(JSON.stringify(profile));
   const replicas = world.add(profile.replicas, 10);
+  for (const replica of replicas) world.addresses.assign(replica);
   await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
   const latest = (): Cluster => clusters.established[0]!.latestDescendant;
+  // As in etcd, empty static members that are cut off would otherwise bootstrap a second cluster.
+  for (const replica of replicas) replica.clusterState = 'existing';
+  if (profile.isStatic) void world.spawn(replaceByHand(world, latest));
   startFaults(world);
   void world.spawn(runClient(world));
   void world.spawn(runOperator(world, latest));
@@ -67,14 +75,18 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   for (const replica of replicas) replica.launch();
   const isJoined = ({ isReady, process }: Replica) => isReady && process?.cluster === latest();
   const hasCopy = () => latest().remaining.some((one) => one.disk.lastIndex && !one.isDamaged);
-  const isOver = () => !hasCopy() || (replicas.every(isJoined) && latest().hasMajority());
+  const isComplete = () =>
+    latest().hasMajority() &&
+    (!profile.isStatic || latest().configuration.voters.length === replicas.length);
+  const isOver = () => !hasCopy() || (replicas.every(isJoined) && isComplete());
   await world.until('all replicas in the last timeline', isOver);
   world.phase = 'ending';
   if (!hasCopy()) return world.count('end: no intact copy');
   const isRecovered = await recovers(world);
   assertInvariant(isRecovered, 'one cluster', () => `${clusters.withData.length} clusters remain`);
   for (let child = latest(); child.parent; child = child.parent) child.checkRaise();
-  world.count(latest().parent ? 'end: repaired' : 'end: needed no repair');
+  const kind = profile.isStatic ? 'static' : 'self-managed';
+  world.count(`end: ${kind}, ${latest().parent ? 'repaired' : 'needed no repair'}`);
 }
 
 /** Takes away a majority of the voters, in every third seed while their votes move. */
