@@ -3,6 +3,7 @@ import type { TlsOptions } from '../client/tls-options.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import type { GatheredOptions } from '../config/flags.js';
+import { readRootPassword } from '../config/credentials.js';
 import { openPeerSecret } from '../config/peer-secret.js';
 import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
 import { isWildcard, withHost } from '../config/urls.js';
@@ -68,6 +69,7 @@ export interface CertificateEnd {
  */
 export async function checkKeyFiles(config: ServerConfig): Promise<CertificateEnd[]> {
   if (config.authToken.kind === 'jwt') readJwtKeys(config.authToken, '--auth-token');
+  readRootPassword(config.initialRootPasswordFile);
   await openPeerSecret(config, silentLogger);
   const ends = [...(await checkPlan(config.clientTls)), ...(await checkPlan(config.peerTls))];
   return ends.filter(

@@ -2,6 +2,7 @@ import { accessSync, constants, existsSync, readFileSync } from 'node:fs';
 import { join, resolve } from 'node:path';
 import { asError } from '../lib/errors.js';
 import { describeFileError } from '../lib/files.js';
+import { MAX_PASSWORD_BYTES } from '../lib/limits.js';
 import { ConfigError } from './errors.js';
 
 /**
@@ -27,6 +28,19 @@ export function readCredential(path: string, shown: string): Buffer {
   } catch (thrown) {
     throw unreadable(shown, thrown);
   }
+}
+
+/** Reads `--initial-root-password-file`. Null without the option. @throws ConfigError */
+export function readRootPassword(path: string | null): string | null {
+  if (path === null) return null;
+  const shown = `--initial-root-password-file ${path}`;
+  const password = String(readCredential(path, shown)).replace(/\r?\n$/, '');
+  const bytes = Buffer.byteLength(password);
+  if (bytes > 0 && bytes <= MAX_PASSWORD_BYTES && !password.includes('\n')) return password;
+  throw new ConfigError(
+    `${shown} must have one line of 1 to ${MAX_PASSWORD_BYTES} bytes; ` +
+      'create it with: openssl rand -hex 24',
+  );
 }
 
 export function unreadable(shown: string, thrown: unknown): ConfigError {

@@ -49,3 +49,6 @@ export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 export const MAX_WAITING_REQUESTS = 50_000;
 /** The most bytes of these proposals. */
 export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
+
+/** bcrypt ignores what is longer. */
+export const MAX_PASSWORD_BYTES = 72;

@@ -1,4 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Bcrypt } from '../api/auth/bcrypt.js';
+import { createInitialRoot } from '../api/auth/initial-root.js';
 import type { TokenScheme } from '../api/auth/simple-tokens.js';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
 import type { Tracing } from '../api/interceptors/tracing.js';
@@ -34,10 +36,13 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
   void caughtUp.then(() => compactForLateMembers(running));
-  const ready = caughtUp.then(() => until(member, () => !member.isAwaitingVote));
+  const hasRoot = initialRoot(startup, member);
+  const ready = caughtUp
+    .then(() => hasRoot)
+    .then(() => until(member, () => !member.isAwaitingVote));
   const parts = {
     ...services,
-    serving: untilServing(member, caughtUp, logger),
+    serving: hasRoot.then(() => untilServing(member, caughtUp, logger)),
     member,
     backups,
     disk: data.directory.meters,
@@ -70,6 +75,13 @@ function compactForLateMembers({ member, peers }: Running): void {
   const isLate = (id: bigint) =>
     member.incarnations.isBootstrapping(id) && !peers.meters.of(id).isActive;
   if (member.members().some(({ id }) => isLate(id))) member.compactLog();
+}
+
+/** Resolves at once without `--initial-root-password-file`. */
+async function initialRoot({ rootPassword, config, logger }: Startup, member: Member) {
+  if (rootPassword === null) return;
+  const hashPassword = () => new Bcrypt().hash(rootPassword, config.passwordCost);
+  await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger });
 }
 
 /** The services for clients. */

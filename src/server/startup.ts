@@ -2,6 +2,7 @@ import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
 import { awaitReplacement } from '../bootstrap/damaged-replica.js';
 import { readJwtKeys } from '../config/auth-token.js';
+import { readRootPassword } from '../config/credentials.js';
 import { directoriesOf } from '../config/directories.js';
 import { openPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
@@ -93,6 +94,7 @@ export async function readSecrets(config: ServerConfig, logger: Logger) {
   return {
     secret: await openPeerSecret(config, logger.child(TRANSPORT)),
     jwtKeys: config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null,
+    rootPassword: readRootPassword(config.initialRootPasswordFile),
   };
 }
 

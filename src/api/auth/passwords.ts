@@ -1,6 +1,7 @@
 import { createHmac, randomBytes } from 'node:crypto';
 import { LRUCache } from 'lru-cache';
 import { authFailed, authNotEnabled, KvError } from '../../kv/errors.js';
+import { MAX_PASSWORD_BYTES } from '../../lib/limits.js';
 import { type Logger, shortText } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import type { CallStatus } from '../../rpc/handlers.js';
@@ -23,8 +24,6 @@ const MAX_FOREIGN_COST = 14;
 /** The cost, and the salt with the digest. Like etcd, it ignores the variant and what follows. */
 const HASH = /^\$2[a-z]?\$(\d\d)\$([./A-Za-z0-9]{53})/;
 
-/** bcrypt ignores what is longer. */
-const MAX_PASSWORD_BYTES = 72;
 const TOO_LONG: CallStatus = {
   code: Status.UNKNOWN,
   message: 'bcrypt: password length exceeds 72 bytes',

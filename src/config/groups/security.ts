@@ -167,6 +167,13 @@ export const security = {
 };
 
 export const auth = {
+  initialRootPasswordFile: option({
+    flag: 'initial-root-password-file',
+    kind: file,
+    help:
+      'Path to a password. If the cluster has never had users, the members create root with it ' +
+      'and enable authentication before they serve clients. Set it on all members.',
+  }),
   authToken: option({
     flag: 'auth-token',
     kind: authToken,

@@ -1,0 +1,66 @@
+/*
+ * `--initial-root-password-file`: creates the user root and enables authentication, with the three
+ * commands that an administrator would use. So it also works while a cluster waits for a member, or
+ * has one of 0.2.0. The auth revision shows which command is next, so any member can continue after
+ * a crash, and several can work at once (docs/decisions/0041).
+ */
+import { type AuthView, ROOT } from '../../kv/auth/auth-store.js';
+import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
+import type { Clock } from '../../lib/clock.js';
+import type { Logger } from '../../lib/logger.js';
+import { type MemberApi, promised } from '../../member/api.js';
+import { AuthUserAddRequest, AuthUserGrantRoleRequest } from '../../rpc/generated/etcdserverpb.js';
+import { EMPTY } from '../../rpc/message.js';
+
+const RETRY_PAUSE_MS = 100;
+
+export interface InitialRootParts {
+  readonly member: MemberApi & { readonly isStopped: boolean };
+  /** Called at most once, and only if root is to be created. */
+  readonly hashPassword: () => Promise<string>;
+  readonly clock: Clock;
+  readonly logger: Logger;
+}
+
+/**
+ * Resolves when the member may serve clients: authentication is enabled, or an administrator has
+ * made other changes to users and roles. Never resolves if the member stops first.
+ */
+export async function createInitialRoot(parts: InitialRootParts): Promise<void> {
+  const { member, clock, logger } = parts;
+  let hashed: Promise<string> | undefined;
+  const hashPassword = () => (hashed ??= parts.hashPassword());
+  while (nextOperation(member.auth.view) !== null) {
+    if (member.isStopped) return new Promise(() => undefined);
+    try {
+      // A member that lags behind must not enable what an administrator has disabled since.
+      await member.linearizableRead();
+      const operation = nextOperation(member.auth.view);
+      if (operation === null) break;
+      const command = encodeAuthCommand(operation, await requestOf(operation, hashPassword));
+      await promised((done) => member.propose(CommandKind.auth, command, {}, done));
+      if (operation === AuthOperation.enable) logger.info({}, 'enabled authentication for root');
+    } catch (err) {
+      logger.debug({ err }, 'the user root could not be created, trying again');
+      await clock.sleep(RETRY_PAUSE_MS);
+    }
+  }
+  if (member.auth.view.isEnabled) return;
+  const remedy = 'run `raftkv auth enable`, or remove --initial-root-password-file';
+  logger.warn({ remedy }, 'authentication stays disabled, because users or roles were changed');
+}
+
+/** Each change of users and roles raises the auth revision, and so does `auth disable`. */
+function nextOperation(auth: AuthView): AuthOperation | null {
+  if (auth.isEnabled) return null;
+  if (auth.revision === 1) return AuthOperation.userAdd;
+  if (auth.revision === 2 && auth.user(ROOT)) return AuthOperation.userGrantRole;
+  return auth.revision === 3 && auth.hasRole(ROOT, ROOT) ? AuthOperation.enable : null;
+}
+
+async function requestOf(operation: AuthOperation, hashPassword: () => Promise<string>) {
+  if (operation === AuthOperation.enable) return EMPTY;
+  return operation === AuthOperation.userAdd
+    ? AuthUserAddRequest.encode({ name: ROOT, hashedPassword: await hashPassword() })
+    : AuthUserGrantRoleRequest.encode({ user: ROOT, role: ROOT });
+}
