@@ -2,15 +2,18 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { readdirSync } from 'node:fs';
 import { dirname, join, resolve } from 'node:path';
-import { test } from 'node:test';
+import { after, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 import { Running } from './cli/processes.js';
 import { freePort } from './cluster/ports.js';
+import { cleanUp, folder } from './embed/support.js';
 import { until } from './until.js';
 
 const run = promisify(execFile);
 const root = resolve(dirname(fileURLToPath(import.meta.url)), '..');
+
+after(cleanUp);
 
 const TIMEOUT_MS = 120_000;
 
@@ -48,6 +51,7 @@ for (const [example, lines] of Object.entries(EXPECTED)) {
 test('examples/service.ts shares flags and tenants, runs each tick once, and stops cleanly', async (t) => {
   const ports: { http: number; peer: number }[] = [];
   while (ports.length < 3) ports.push({ http: await freePort(), peer: await freePort() });
+  const TMPDIR = folder();
   const replicas = ports.map(({ http, peer }) => {
     const settings = {
       PEERS: ports.map((other) => `127.0.0.1:${other.peer}`).join(),
@@ -55,6 +59,7 @@ test('examples/service.ts shares flags and tenants, runs each tick once, and sto
       PORT: String(http),
       SCHEDULE: '* * * * * *',
       REPORT_MS: '100',
+      TMPDIR,
     };
     const program = [process.execPath, '--import', 'tsx'] as const;
     const replica = new Running([join(root, 'examples', 'service.ts')], settings, { program });

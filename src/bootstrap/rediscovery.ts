@@ -92,6 +92,8 @@ export interface RediscoveryParts {
   /** Where this member can be reached now. */
   readonly peerURLs: readonly string[];
   readonly voters: number;
+  /** The data directory is temporary. */
+  readonly leavesOnStop?: boolean;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly discovery: Discovery;
@@ -112,7 +114,9 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
   const { consensus, memberId } = member;
   const log = new LimitedLog(parts.logger, () => clock.now());
   const found = new Map<bigint, PeerAddress>();
+  let mayBeLeftOver = parts.leavesOnStop === true;
   for (; !consensus.isStopped; await clock.sleep(PAUSE_MS)) {
+    mayBeLeftOver &&= consensus.leaderId === null;
     const own = member.members().find(({ id }) => id === memberId);
     const hasMoved = own !== undefined && own.peerURLs.join() !== peerURLs.join();
     if (consensus.leaderId !== null && !hasMoved) {
@@ -132,6 +136,8 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (original && (consensus.leaderId === null || isListed)) {
       return member.leave(copyOf(original));
     }
+    const leftOver = mayBeLeftOver && whyLeftOver(member, result);
+    if (leftOver && consensus.leaderId === null) return member.leave(leftOver);
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       const isBelieved =
@@ -176,21 +182,41 @@ export async function isReplaced(
 
 /**
  * Call it before a member starts. The only voter needs no peer to lead, so a copy of its data would
- * accept writes until discovery has found the original.
+ * accept writes until discovery has found the original. So would temporary files that are left over.
  *
- * @throws MemberError MEMBER_DATA_COPIED
+ * @throws MemberError MEMBER_DATA_COPIED or MEMBER_REPLACED
  */
-export async function requireNoOriginal(
-  member: ReplicaMember,
-  peerURLs: readonly string[],
-  describe: Discovery['describe'],
+export async function checkOnlyVoter(
+  parts: Pick<RediscoveryParts, 'member' | 'peerURLs' | 'discovery' | 'leavesOnStop'>,
 ): Promise<void> {
+  const { member, peerURLs, discovery, leavesOnStop } = parts;
   const { memberId, consensus } = member;
   if (!consensus.isVoter || consensus.otherVoters.length > 0) return;
   const listed = member.peersAndSelf().find(({ id }) => id === memberId)?.peerURLs ?? [];
   const former = listed.filter((url) => !peerURLs.includes(url));
-  const original = findDuplicate(member, await survey(listOf(former, describe), memberId));
+  const asked = leavesOnStop ? discovery : listOf([], (url) => discovery.describe(url));
+  const result = await survey(asked, memberId, former);
+  const original = findDuplicate(member, result);
   if (original) throw copyOf(original);
+  const leftOver = leavesOnStop && whyLeftOver(member, result);
+  if (leftOver) throw leftOver;
+}
+
+/**
+ * For a member with a temporary directory that has had no leader since its start. Its files may be
+ * left over from a cluster that has ended, and nobody looks after them (docs/decisions/0043).
+ *
+ * @returns the reason to set them aside, if only replicas of another cluster have a leader
+ */
+function whyLeftOver(member: ReplicaMember, { answers }: Survey): MemberError | null {
+  const led = answers.filter(hasCluster).filter(({ leaderId }) => leaderId !== 0n);
+  const [other] = led;
+  if (!other || led.some(({ cluster }) => isSameCluster(cluster, clusterOf(member)))) return null;
+  return new MemberError(
+    'MEMBER_REPLACED',
+    `the temporary files of this replica belong to cluster ${formatId(member.clusterId)}, which ` +
+      `has no leader, and ${other.url} runs in cluster ${formatId(other.cluster.clusterId)}`,
+  );
 }
 
 function copyOf({ id, url }: Answer): MemberError {
@@ -228,7 +254,7 @@ async function recordAddress(
 /**
  * For a member without a leader. If it has never received an entry, it has nothing to lose: it
  * gives up a cluster whose voters are gone, as after a crash in the middle of a bootstrap. A member
- * with entries always stays.
+ * with entries stays.
  */
 function checkCluster(
   { member, voters: wanted }: RediscoveryParts,

@@ -353,7 +353,8 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
  * await node.close();
  * ```
  * @throws ConfigError, also if the member of the directory runs with other options; an error with
- *   the code LISTEN_FAILED or STORAGE_...; or the reason of `signal`
+ *   the code LISTEN_FAILED or STORAGE_...; NodeError NODE_NOT_READY if the process with the member
+ *   does not answer for 15 seconds; or the reason of `signal`
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger = warningLogger(), signal, ...given } = options;

@@ -7,7 +7,7 @@ import { MemberError } from '../member/errors.js';
  *
  * | code               | what happened                                                         |
  * |--------------------|-----------------------------------------------------------------------|
- * | NODE_NOT_READY     | no leader, or the member has not caught up in time                    |
+ * | NODE_NOT_READY     | no leader, or the member has not caught up or answered in time        |
  * | NODE_CLOSED        | the node was closed, or its start was canceled                        |
  * | NODE_FAILED        | the member has stopped after an error, such as a failed disk          |
  * | NODE_CLOSE_TIMEOUT | the member did not stop in time; its data directory stays locked      |

@@ -17,6 +17,8 @@ import type { MemberConnection, Receiver } from './member-connection.js';
 export interface Link {
   /** Null while the member accepts no calls. */
   readonly connection: MemberConnection | null;
+  /** Why `connection` is null for the time being. */
+  readonly obstacle?: string;
   /** The link will not connect again. */
   readonly isOver: boolean;
   /** Resolves when `isDone` holds, the time is over, `signal` fires, or the link is over. */
@@ -52,7 +54,7 @@ export class LinkChannel implements Channel {
     return !this.#isClosed && this.#link.connection !== null;
   }
 
-  /** Waits while another process takes the member over. */
+  /** Waits while another process takes the member over, or is suspended with it. */
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (!this.isConnected) {
       const over = new AbortController();
@@ -104,12 +106,12 @@ export class LinkChannel implements Channel {
     if (this.#isClosed) {
       throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
     }
-    const { connection, isOver } = this.#link;
+    const { connection, isOver, obstacle = 'the member is not running' } = this.#link;
     if (connection !== null) return connection;
     const details = { endpoint, retryable: true };
     throw isOver
       ? new ClientError('CLIENT_UNAVAILABLE', EtcdError.stopped, details)
-      : new ClientError('CLIENT_UNREACHABLE', 'no process has started the member again', details);
+      : new ClientError('CLIENT_UNREACHABLE', obstacle, details);
   }
 }
 

@@ -1,22 +1,26 @@
 import { EventEmitter } from 'node:events';
 import { ConfigError } from '../config/errors.js';
-import { SystemClock } from '../lib/clock.js';
+import { every, SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
-import type { Logger } from '../lib/logger.js';
+import { MAX_UNREACHABLE_MS } from '../lib/limits.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { unpackError } from './errors.js';
+import { NodeError, unpackError } from './errors.js';
 import type { Link } from './link-channel.js';
 import { MemberConnection, type Notice } from './member-connection.js';
 import { connectPrivately, memberSocket } from './member-socket.js';
 import { MemberThread } from './member-thread.js';
 import type { MemberPlan } from './node-options.js';
-import { type MemberState, PROTOCOL_VERSION } from './protocol.js';
+import { type MemberState, PROTOCOL_VERSION, STATE_INTERVAL_MS } from './protocol.js';
 import { requireSameOptions } from './same-options.js';
 import type { MembershipChange } from './status.js';
-import { keepData } from './temporary-directory.js';
 
 /** The pause between attempts to connect. */
 const RETRY_MS = 10;
+/** A member that has not repeated its state for so many intervals counts as stopped. */
+const SILENT_INTERVALS = 3;
+const WAITING = 'waiting for the member';
+const NOT_STARTED = 'the member has stopped, and no process has started it again yet';
 
 interface LinkEvents {
   /** `state`, `connection` or `isOver` may have changed. */
@@ -34,10 +38,17 @@ interface LinkEvents {
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #plan: MemberPlan;
   readonly #logger: Logger;
+  readonly #log: LimitedLog;
   readonly #clock = new SystemClock();
   /** Aborted when the link has failed or is closed. */
   readonly #over = new AbortController();
   #connection: MemberConnection | null = null;
+  /** What the member has sent on this connection. */
+  #hello: { readonly pid?: number } | null = null;
+  #hasState = false;
+  #silentIntervals = 0;
+  /** Empty from a state of the member until it disconnects or falls silent. */
+  #obstacle = NOT_STARTED;
   #thread: MemberThread | null = null;
   #state: MemberState | null = null;
   #failure: Error | null = null;
@@ -49,6 +60,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.setMaxListeners(0);
     this.#plan = plan;
     this.#logger = logger;
+    this.#log = new LimitedLog(logger);
     this.#stayConnected().catch((thrown: unknown) => this.#fail(thrown));
   }
 
@@ -63,9 +75,6 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   ): Promise<MemberLink> {
     const link = new MemberLink(plan, logger);
     await link.until(() => link.#state !== null, Infinity, signal);
-    if (plan.isTemporary && link.#state !== null) {
-      await link.#keepData().catch((thrown: unknown) => link.#fail(thrown));
-    }
     if (!link.isOver && signal?.aborted !== true) return link;
     await link.close(Infinity);
     throw link.#failure ?? signal?.reason;
@@ -77,7 +86,11 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   get connection(): MemberConnection | null {
-    return this.#connection?.acceptsCalls ? this.#connection : null;
+    return this.#obstacle === '' && this.#connection?.acceptsCalls ? this.#connection : null;
+  }
+
+  get obstacle(): string {
+    return this.#obstacle || NOT_STARTED;
   }
 
   get isOver(): boolean {
@@ -136,17 +149,39 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
           this.#onNotice(notice),
         );
         if (this.#isClosing) this.#connection.announceClose();
+        const stopChecks = every(this.#clock, STATE_INTERVAL_MS, () => this.#checkMember());
         await this.#connection.closed;
+        stopChecks();
         this.#onDisconnected();
       }
       await this.#clock.sleep(RETRY_MS, this.#over.signal);
     }
   }
 
-  async #keepData(): Promise<void> {
-    const release = await keepData(this.#plan.options.dataDir);
-    // The socket closes at once. Its file does no harm, and goes with the directory.
-    onAbort(this.#over.signal, () => void release().catch(() => undefined));
+  /**
+   * Called once in each interval of a connection. It counts calls and not the time: after a pause
+   * of this process, the frames of the member are read before the next call.
+   */
+  #checkMember(): void {
+    const { dataDir } = this.#plan.options;
+    const pid = this.#hello?.pid;
+    const isOwn = this.#thread !== null;
+    // A member sends nothing while it starts. Its own process has its log.
+    const isStarting = this.#hello !== null && !this.#hasState;
+    if (isStarting ? isOwn : this.#hello !== null && pid === undefined) return;
+    const intervals = ++this.#silentIntervals;
+    if (intervals < SILENT_INTERVALS) return;
+    if (isStarting) {
+      const reason = `process ${pid ?? 'of 0.2.0'} starts the member; its log says why it waits`;
+      return this.#log.warn('start', { dataDir, reason }, WAITING);
+    }
+    const who = pid ? `process ${pid}, which runs the member,` : 'the process that runs the member';
+    const reason = `${who} does not answer; if it is suspended or hangs, continue or end it`;
+    this.#log.warn('silent', { dataDir, reason }, WAITING);
+    this.#setUnavailable(reason);
+    if (this.#state !== null || isOwn || intervals * STATE_INTERVAL_MS < MAX_UNREACHABLE_MS) return;
+    const message = `no member in ${dataDir} within ${MAX_UNREACHABLE_MS} ms: ${reason}`;
+    this.#fail(new NodeError('NODE_NOT_READY', message));
   }
 
   #startThread(): MemberThread {
@@ -159,8 +194,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   #onNotice(notice: Notice): void {
+    this.#silentIntervals = 0;
     switch (notice.kind) {
       case 'hello':
+        this.#hello = notice;
         try {
           requireSameVersion(notice.version, this.#plan.options.dataDir);
           requireSameOptions(this.#plan.options, notice.options);
@@ -170,6 +207,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
         break;
       case 'state':
         this.#state = notice.state;
+        this.#hasState = true;
+        this.#obstacle = '';
         this.emit('change');
         break;
       case 'membership':
@@ -181,12 +220,20 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   #onDisconnected(): void {
-    this.#connection = null;
+    this.#connection = this.#hello = null;
+    this.#hasState = false;
+    this.#silentIntervals = 0;
+    this.#setUnavailable(NOT_STARTED);
+  }
+
+  /** Until the next state of the member. */
+  #setUnavailable(obstacle: string): void {
+    this.#obstacle = obstacle;
     this.#state &&= {
       ...this.#state,
       status: { ...this.#state.status, isStopped: true, role: 'follower', leader: null },
       isReady: false,
-      whyNoLeader: 'the member has stopped, and no process has started it again yet',
+      whyNoLeader: obstacle,
     };
     this.emit('change');
   }

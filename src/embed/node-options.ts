@@ -81,7 +81,8 @@ export interface NodeOptions extends ServerOptions {
   readonly name?: string;
   /**
    * Path to the data directory. Created if it does not exist. Optional with `cluster`: the data are
-   * then temporary, and the member leaves the cluster when its last node is closed.
+   * then in the temporary directory. They outlast a crash, and are deleted when the member has left
+   * the cluster, which it does when its last node is closed.
    */
   readonly dataDir?: string;
   /** The peer URLs of all members, by name. Default: only this member. */

@@ -13,6 +13,9 @@ import type { MembershipChange, NodeStatus } from './status.js';
  */
 export const PROTOCOL_VERSION = 1;
 
+/** The member repeats its state in this interval, so that its nodes notice when it is suspended. */
+export const STATE_INTERVAL_MS = 1_000;
+
 /** The id of frames that belong to no call. */
 export const NO_CALL = 0;
 
@@ -44,7 +47,13 @@ export type NodeHead =
 
 /** The heads of frames from the member. A frame without a head is a response. */
 export type MemberHead =
-  | { readonly kind: 'hello'; readonly version: number; readonly options: SharedNodeOptions }
+  | {
+      readonly kind: 'hello';
+      readonly version: number;
+      readonly options: SharedNodeOptions;
+      /** The process of the member. Absent in 0.2.0, which does not repeat its state either. */
+      readonly pid?: number;
+    }
   /** The first one says that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
   | { readonly kind: 'membership'; readonly change: MembershipChange }

@@ -24,7 +24,10 @@ export interface NodeStatus {
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
   /** The term of Raft. It rises with each election. */
   readonly term: number;
-  /** The member has failed, the node is closed, or another process is taking the member over. */
+  /**
+   * The member has failed, the node is closed, another process is taking the member over, or the
+   * process with the member has not answered for three seconds.
+   */
   readonly isStopped: boolean;
   /** The id of the leader. Null: the member knows no leader. */
   readonly leader: string | null;

@@ -1,9 +1,7 @@
 /*
- * The data directory of a replica without `dataDir`. Its processes find it by its name. Its data
- * last as long as one of their nodes is open: old data would bring back a cluster that has ended.
+ * The data directory of a replica without `dataDir`. Its processes find it by its name.
  *
- * Each open node listens on a socket of its own there. Unlike a process id, a socket is proof of
- * life also after a restart of the machine or the container.
+ * Invariant: its files stay as long as the cluster may count on them (docs/decisions/0043).
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
@@ -11,14 +9,7 @@ import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import {
-  connectPrivately,
-  isPrivateDirectory,
-  listenPrivately,
-  nodesDirectory,
-} from './member-socket.js';
-
-const USER_PREFIX = 'user-';
+import { isPrivateDirectory, nodesDirectory } from './member-socket.js';
 
 /** The same for processes that would run the same member. Short, for the paths of sockets. */
 export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
@@ -44,39 +35,17 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
   );
 }
 
-/** Keeps the data until the returned function is called or the process ends. */
-export async function keepData(dataDir: string): Promise<() => Promise<void>> {
-  const directory = nodesDirectory(dataDir);
-  await mkdir(directory, { recursive: true, mode: 0o700 });
-  const path = join(directory, USER_PREFIX + randomBytes(4).toString('hex'));
-  return listenPrivately(path, (socket) => socket.destroy());
-}
-
-/** Deletes the data unless a node keeps them. The caller must have the lock of `nodesDirectory`. */
-export async function emptyIfUnused(dataDir: string): Promise<void> {
-  if (await isUsed(dataDir)) return;
+/** The caller must have the lock of `nodesDirectory`, and may only release it afterwards. */
+export async function removeTemporaryDirectory(dataDir: string): Promise<void> {
   for (const name of await readdir(dataDir)) {
     const path = join(dataDir, name);
     if (path !== dirname(nodesDirectory(dataDir))) await rm(path, { recursive: true });
   }
-}
-
-/** Like `emptyIfUnused`, but the lock goes too: the caller may only release it afterwards. */
-export async function removeIfUnused(dataDir: string): Promise<void> {
-  if (await isUsed(dataDir)) return;
   // In one step, because another process may create the directory again at any time.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
-  await rename(dataDir, removed);
-  await rm(removed, { recursive: true, maxRetries: 3 });
-}
-
-async function isUsed(dataDir: string): Promise<boolean> {
-  const directory = nodesDirectory(dataDir);
-  for (const name of await readdir(directory)) {
-    if (!name.startsWith(USER_PREFIX)) continue;
-    const socket = await connectPrivately(join(directory, name));
-    socket?.destroy();
-    if (socket !== null) return true;
-  }
-  return false;
+  await rename(dataDir, removed).then(
+    () => rm(removed, { recursive: true, maxRetries: 3 }),
+    // Windows does not move a directory with an open file. Only the lock remains there.
+    () => undefined,
+  );
 }

@@ -12,6 +12,8 @@ export const FLUSH_TRACES_MS = 1_000;
 /** Time after --shutdown-grace before the daemon exits without a clean stop. */
 export const STOP_MARGIN_MS = MAX_HAND_OVER_MS + DISCARD_UPLOAD_MS + FLUSH_TRACES_MS;
 
+/** How long `startNode` waits for a process that has the member, and does not answer. */
+export const MAX_UNREACHABLE_MS = 15_000;
 /** How long an embedded member that is about to stop serves nodes that are closing too. */
 export const CLOSING_WAIT_MS = 5_000;
 /** How long it then waits for calls in progress. Meanwhile new calls wait for the next process. */

@@ -393,6 +393,11 @@ export class Member implements MemberApi {
     return (this.#handedOver ??= this.#parts.selfManagement.handOver(staysMember));
   }
 
+  /** Whether `handOver` has ended with the certainty that the cluster does not need this member. */
+  get hasLeft(): boolean {
+    return this.#parts.selfManagement.hasLeft;
+  }
+
   /** See `RaftNode.compactLog`. */
   compactLog(): void {
     this.#parts.node.compactLog();

@@ -1,7 +1,7 @@
 import {
   admitReplica,
+  checkOnlyVoter,
   describeMember,
-  requireNoOriginal,
   runRediscovery,
 } from '../bootstrap/rediscovery.js';
 import { runSecondClusterCheck } from '../bootstrap/second-cluster.js';
@@ -75,18 +75,19 @@ export class Replica {
     };
   }
 
-  /** @throws MemberError MEMBER_DATA_COPIED */
-  requireNoOriginal(member: Member): Promise<void> {
-    const discovery = this.discovery(this.#closing.signal);
-    return requireNoOriginal(member, this.#peerURLs, (url) => discovery.describe(url));
+  /** @throws MemberError MEMBER_DATA_COPIED or MEMBER_REPLACED */
+  checkOnlyVoter(member: Member): Promise<void> {
+    const { leavesOnStop, signal = this.#closing.signal } = this.parts;
+    const discovery = this.discovery(signal);
+    return checkOnlyVoter({ member, peerURLs: this.#peerURLs, discovery, leavesOnStop });
   }
 
   /** Runs until the member stops. */
   keepConnected(member: Member, onFound: (peers: readonly PeerAddress[]) => void): void {
-    const { voters, logger } = this.parts;
+    const { voters, leavesOnStop, logger } = this.parts;
     const discovery = this.discovery(this.#closing.signal);
     const parts = { member, clock: new TickClock(), logger, discovery };
-    void runRediscovery({ ...parts, peerURLs: this.#peerURLs, voters, onFound });
+    void runRediscovery({ ...parts, peerURLs: this.#peerURLs, voters, leavesOnStop, onFound });
     void runSecondClusterCheck(parts);
   }
 

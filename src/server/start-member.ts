@@ -71,7 +71,8 @@ export async function startMember(
     beforeBootstrap: async () => checks?.awaitInitialMembers(),
     beforeStart: async (loaded) => {
       if (config.forceNewCluster) await markFlagAsUsed(directory.disk);
-      await replica?.requireNoOriginal(loaded);
+      await replica?.checkOnlyVoter(loaded);
+      signal?.throwIfAborted();
       await peers.connect(loaded);
       if (!replica) checks = new StaticMember(loaded, peers.describe, clock);
       const { bootstrap } = config;

@@ -56,6 +56,12 @@ const commands = {
     });
   },
   blockEvery: (periodMs: number, ms: number) => void setInterval(() => block(ms), periodMs).unref(),
+  crash(how: 'exit' | 'throw') {
+    setImmediate(() => {
+      if (how === 'exit') process.exit(1);
+      throw new Error('the test has asked for an uncaught exception');
+    });
+  },
   close: async () => (await starting).close(),
 };
 

@@ -65,6 +65,16 @@ export class Application {
     assert.equal(await this.exited, 0);
   }
 
+  async crash(how: 'exit' | 'throw'): Promise<void> {
+    await this.#listens;
+    this.#worker.send([0, 'crash', how]);
+    assert.equal(await this.exited, 1);
+  }
+
+  signal(signal: NodeJS.Signals): void {
+    this.#worker.process.kill(signal);
+  }
+
   async kill(): Promise<void> {
     this.#worker.process.kill('SIGKILL');
     await this.exited;

@@ -1,9 +1,8 @@
 // Embedded replicas with the option cluster and without dataDir.
 import assert from 'node:assert/strict';
-import { chmodSync, existsSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { chmodSync, existsSync, rmSync } from 'node:fs';
 import { dirname } from 'node:path';
-import { afterEach, test } from 'node:test';
+import { afterEach, beforeEach, test } from 'node:test';
 import { MemberConnection, type Notice } from '../../src/embed/member-connection.js';
 import { connectPrivately, memberSocket } from '../../src/embed/member-socket.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
@@ -16,13 +15,14 @@ import { raftkv } from '../cli/raftkv.js';
 import { electionTimeoutMs } from '../cluster/harness.js';
 import { until } from '../until.js';
 import { Application, startApplications, withFirst } from './applications.js';
-import { atEnd, cleanUp, folder, freeUrl } from './support.js';
+import { atEnd, cleanUp, folder, freeUrl, useNewTmpdir } from './support.js';
 
+beforeEach(() => void useNewTmpdir());
 afterEach(cleanUp);
 
 const directoryOf = (options: NodeOptions) => temporaryDirectory(nodeConfig(options).config);
 
-test('the workers of a machine share one member, whose data last as long as one of them', async () => {
+test('the workers of a machine share one member, whose files outlast them', async () => {
   const options = { cluster: { discover: await freeUrl(), voters: 1 } };
   const workers = await startApplications([options, options]);
   const [host, guest] = await withFirst(workers, (worker) => worker.ask('runsMember'));
@@ -33,18 +33,29 @@ test('the workers of a machine share one member, whose data last as long as one 
   assert.equal((await guest.ask('status')).id, id);
 
   await guest.kill();
-  assert.equal(existsSync(directoryOf(options)), true);
-  const node = await startNode({ ...options, logger: silentLogger });
-  atEnd(() => node.close());
-  await node.ready({ timeoutMs: 60_000 });
-  assert.equal(await node.coordinator().get('key'), undefined);
-  const { revision } = node.status();
-  assert.ok(revision > formerRevision + 1 && revision < 10 ** 14, `revision ${revision}`);
+  const startAgain = async () => {
+    const node = await startNode({ ...options, logger: silentLogger });
+    atEnd(() => node.close());
+    await node.ready({ timeoutMs: 60_000 });
+    return node;
+  };
+  const node = await startAgain();
+  assert.equal((await node.coordinator().get('key'))?.value, 'value');
   await assert.rejects(startNode({ cluster: { ...options.cluster, secret: 'x'.repeat(32) } }), {
     message: /other options: cluster\.secret;/,
   });
+
+  // The last replica cannot leave its cluster.
   await node.close();
-  assert.equal(existsSync(directoryOf(options)), false);
+  const later = await startAgain();
+  assert.equal((await later.coordinator().get('key'))?.value, 'value');
+  await later.close();
+
+  rmSync(directoryOf(options), { recursive: true });
+  const empty = await startAgain();
+  assert.equal(await empty.coordinator().get('key'), undefined);
+  const { revision } = empty.status();
+  assert.ok(revision > formerRevision + 1 && revision < 10 ** 14, `revision ${revision}`);
 });
 
 test('a member greets its nodes with the option names of 0.2.0, which compares them', async () => {
@@ -66,9 +77,6 @@ test('a member greets its nodes with the option names of 0.2.0, which compares t
 });
 
 test('no member starts in a temporary directory that others can enter, also at a takeover', async () => {
-  const original = tmpdir();
-  process.env['TMPDIR'] = folder();
-  atEnd(() => (process.env['TMPDIR'] = original));
   const options = { cluster: { discover: await freeUrl(), voters: 1 } };
   const host = new Application(options);
   await host.ask('ready');
@@ -128,7 +136,6 @@ test('replicas find each other with a function, join again after a removal, and 
 });
 
 test('a replica without dataDir repairs a lost majority, by a method and by a command', async () => {
-  const original = tmpdir();
   const discover = [await freeUrl(), await freeUrl(), await freeUrl()];
   const timing = { electionTimeoutMs, heartbeatIntervalMs: electionTimeoutMs / 10 };
   const [own, ...others] = discover.map((url) => ({
@@ -137,12 +144,11 @@ test('a replica without dataDir repairs a lost majority, by a method and by a co
     cluster: { discover },
   }));
   const startOthers = () => {
-    process.env['TMPDIR'] = folder();
+    useNewTmpdir();
     return startApplications(others);
   };
-  atEnd(() => (process.env['TMPDIR'] = original));
   const starting = startOthers();
-  const environment = { TMPDIR: (process.env['TMPDIR'] = folder()) };
+  const environment = { TMPDIR: useNewTmpdir() };
   const node = await startNode({ ...own, logger: silentLogger });
   atEnd(() => node.close());
   const coordinator = node.coordinator({ defaultTimeoutMs: 60_000, closeGraceMs: 0 });

@@ -7,6 +7,7 @@ import { silentLogger } from '../../src/lib/logger.js';
 import { freePort } from '../cluster/ports.js';
 
 const cleanups: (() => unknown)[] = [];
+const TMPDIR = tmpdir();
 
 export function atEnd(cleanup: () => unknown): void {
   cleanups.push(cleanup);
@@ -21,9 +22,15 @@ export async function cleanUp(): Promise<void> {
 
 /** An empty folder that goes away with the tests. */
 export function folder(): string {
-  const path = mkdtempSync(join(tmpdir(), 'raftkv-embed-'));
+  const path = mkdtempSync(join(TMPDIR, 'raftkv-embed-'));
   atEnd(() => rmSync(path, { recursive: true, force: true }));
   return path;
+}
+
+/** Replicas without `dataDir` that start from now on find no files of earlier ones. */
+export function useNewTmpdir(): string {
+  atEnd(() => (process.env['TMPDIR'] = TMPDIR));
+  return (process.env['TMPDIR'] = folder());
 }
 
 export async function freeUrl(): Promise<string> {

@@ -8,11 +8,12 @@ import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
 import { startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { until } from '../until.js';
-import { atEnd, cleanUp, freeUrl } from './support.js';
+import { atEnd, cleanUp, freeUrl, useNewTmpdir } from './support.js';
 
 afterEach(cleanUp);
 
 test('a node that takes the member over from a dead one keeps the temporary data', async () => {
+  useNewTmpdir();
   const cluster = { discover: await freeUrl(), voters: 1 };
   const options = { cluster, heartbeatIntervalMs: 50, electionTimeoutMs: 500 };
   // A second startNode would return the same node, so a link stands for the other process.

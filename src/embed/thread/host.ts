@@ -6,9 +6,11 @@ import { prepareDataDir } from '../../config/directories.js';
 import type { LoadedConfig } from '../../config/server-config.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
 import { asError } from '../../lib/errors.js';
+import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { checkBeforeStart } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
+import { hasData } from '../../storage/data-directory.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
 import { lockDirectory } from '../../storage/leveldb/directory-lock.js';
 import {
@@ -18,16 +20,10 @@ import {
   nodesDirectory,
 } from '../member-socket.js';
 import { type MemberPlan, nodeConfig } from '../node-options.js';
-import {
-  emptyIfUnused,
-  prepareTemporaryDirectory,
-  removeIfUnused,
-} from '../temporary-directory.js';
+import { prepareTemporaryDirectory, removeTemporaryDirectory } from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
-/** A thread that has the lock listens within moments, unless this user cannot reach its socket. */
-const MAX_UNREACHABLE_MS = 15_000;
 
 export interface HostParts extends MemberPlan {
   readonly logger: Logger;
@@ -52,18 +48,17 @@ export async function hostMember(parts: HostParts): Promise<void> {
   const unlock = await lockUnlessServed(config.dataDir, signal);
   if (unlock === null) return;
   try {
-    if (isTemporary) await emptyIfUnused(config.dataDir);
     const nodes = new NodeServer(options, config, logger);
     // Before the start, which can take long: other processes connect and wait.
     const stopListening = await listenPrivately(memberSocket(config.dataDir), (socket) =>
       nodes.accept(socket),
     );
-    try {
-      await runMember(loaded, nodes, parts);
-    } finally {
-      await stopListening().finally(() => nodes.close());
-      if (isTemporary) await removeIfUnused(config.dataDir);
-    }
+    const isDisposable = await runMember(loaded, nodes, parts).finally(() =>
+      stopListening().finally(() => nodes.close()),
+    );
+    if (!isTemporary) return;
+    if (isDisposable) await removeTemporaryDirectory(config.dataDir);
+    else logger.info({ dataDir: config.dataDir }, 'keeping the files for the next start');
   } finally {
     await unlock();
   }
@@ -88,19 +83,21 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
     const socket = await connectPrivately(memberSocket(dataDir));
     socket?.destroy();
     if (socket !== null) break;
+    // A thread that has the lock listens within moments.
     if (performance.now() > deadline) {
-      throw new DirectoryLockedError(dataDir, 'a process whose socket this user cannot reach');
+      throw new DirectoryLockedError(dataDir, 'a process that is suspended, or of another user');
     }
     await sleep(RETRY_MS);
   } while (!signal.aborted);
   return null;
 }
 
+/** @returns whether neither the cluster nor another process needs the data directory any more */
 async function runMember(
   { config, warnings }: LoadedConfig,
   nodes: NodeServer,
   { options, logger, signal }: HostParts,
-): Promise<void> {
+): Promise<boolean> {
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   const failed = new AbortController();
   const discover = options.cluster?.discover;
@@ -115,7 +112,10 @@ async function runMember(
   }).catch((thrown: unknown) => {
     if (!signal.aborted) throw thrown;
   });
-  if (!server) return;
+  if (!server) {
+    const isMember = await hasData(config.dataDir).catch(() => true);
+    return !isMember && !(await nodes.hasSuccessor());
+  }
   const over = AbortSignal.any([signal, failed.signal]);
   if (!over.aborted) {
     nodes.serve(server);
@@ -133,4 +133,5 @@ async function runMember(
   await server.member.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
+  return server.member.hasLeft;
 }

@@ -3,7 +3,7 @@ import { setImmediate as nextTurn } from 'node:timers/promises';
 import { SERVER_STOPPED } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import { TICK_MS, TickClock } from '../../lib/clock.js';
+import { every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
@@ -16,7 +16,12 @@ import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
 import type { SharedNodeOptions } from '../node-options.js';
-import { type MemberState, PROTOCOL_VERSION, TRANSFER_LEADERSHIP } from '../protocol.js';
+import {
+  type MemberState,
+  PROTOCOL_VERSION,
+  STATE_INTERVAL_MS,
+  TRANSFER_LEADERSHIP,
+} from '../protocol.js';
 import { transmittedOptions } from '../same-options.js';
 import { StateReader } from './member-state.js';
 import { Session } from './session.js';
@@ -26,6 +31,7 @@ export class NodeServer {
   readonly #clock = new TickClock();
   readonly #sessions = new Set<Session>();
   readonly #phaseChanged = new Condition();
+  readonly #stopRepeating: () => void;
   #reader: StateReader | null = null;
   #services: LocalServices | null = null;
   #budget = new MemoryBudget();
@@ -37,7 +43,11 @@ export class NodeServer {
     private readonly options: SharedNodeOptions,
     private readonly config: Pick<ServerConfig, 'name' | 'maxRequestBytes'>,
     private readonly logger: Logger,
-  ) {}
+  ) {
+    this.#stopRepeating = every(this.#clock, STATE_INTERVAL_MS, () =>
+      this.#sendState(this.#sessions),
+    );
+  }
 
   accept(socket: Socket): void {
     const session: Session = new Session(socket, {
@@ -52,8 +62,8 @@ export class NodeServer {
     });
     this.#sessions.add(session);
     const options = transmittedOptions(this.options);
-    session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options });
-    if (this.#state !== null && !this.#isStopping) session.sendState(this.#state);
+    session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options, pid: process.pid });
+    this.#sendState([session]);
   }
 
   /**
@@ -118,6 +128,7 @@ export class NodeServer {
   }
 
   close(): void {
+    this.#stopRepeating();
     this.#isStopping = true;
     for (const session of this.#sessions) session.close();
   }
@@ -129,13 +140,18 @@ export class NodeServer {
     }
   }
 
-  /** An idle member does not wake up its applications. */
+  /** Sends only changes, so that an idle member seldom wakes up its applications. */
   #publish(): void {
     if (this.#reader === null || this.#isStopping) return;
     const state = this.#reader.read();
     if (JSON.stringify(state) === JSON.stringify(this.#state)) return;
     this.#state = state;
-    for (const session of this.#sessions) session.sendState(state);
+    this.#sendState(this.#sessions);
+  }
+
+  #sendState(sessions: Iterable<Session>): void {
+    if (this.#state === null || this.#isStopping) return;
+    for (const session of sessions) session.sendState(this.#state);
   }
 
   async #untilAll(isDone: (session: Session) => boolean, timeoutMs: number): Promise<void> {

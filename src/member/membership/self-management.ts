@@ -32,6 +32,7 @@ export class SelfManagement {
   #isStopping = false;
   #staysMember = false;
   #isAnnouncing = false;
+  #hasLeft = false;
 
   constructor(
     private readonly context: MemberContext,
@@ -46,6 +47,11 @@ export class SelfManagement {
   /** See `MemberApi.isAwaitingVote`. */
   get isAwaitingVote(): boolean {
     return this.#isAwaitingVote;
+  }
+
+  /** See `Member.hasLeft`. */
+  get hasLeft(): boolean {
+    return this.#hasLeft;
   }
 
   /**
@@ -146,6 +152,8 @@ export class SelfManagement {
       void this.#announce();
       await clock.sleep(HAND_OVER_POLL_MS);
     }
+    const isOut = !consensus.isStopped && !consensus.isVoter;
+    this.#hasLeft = isOut && leavesOnStop && !this.#staysMember;
   }
 
   async #isMajorityDown(): Promise<boolean> {
