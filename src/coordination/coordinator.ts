@@ -38,6 +38,7 @@ import {
 } from './recipes/election.js';
 import { Job, type JobOptions, type JobRun } from './recipes/job.js';
 import {
+  anyLockOf,
   type Lock,
   lock,
   lockHolder,
@@ -50,7 +51,6 @@ import {
 } from './recipes/lock.js';
 import { type LiveMap, mirror, type MirrorOptions } from './recipes/mirror.js';
 import { claimHolder, once, type OnceOptions, type OnceResult } from './recipes/once.js';
-import { candidatesOf } from './recipes/own-keys.js';
 import { Queue } from './recipes/queue.js';
 import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
 import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
@@ -442,7 +442,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     checkOptions('holder', call, CALL);
     const context = this.#keys;
     return run(context, call, async (operation) => {
-      const owner = await lockHolder(context, operation, candidatesOf(name));
+      const owner = await lockHolder(context, operation, anyLockOf(name));
       return owner ?? claimHolder(context, operation, name);
     });
   }

@@ -29,6 +29,16 @@ test('a holder has held the lock since the end of its wait', async () => {
   assert.deepEqual(await coordinator.holder('l'), holder);
 });
 
+test('the holder of a read-write lock is its oldest reader or writer', async () => {
+  const { join } = world();
+  const { coordinator } = join();
+  const { token } = await coordinator.readWriteLock('l').read();
+  watched(join().coordinator.readWriteLock('l').write());
+  await settle();
+  const holder = await coordinator.holder('l');
+  assert.deepEqual([holder?.token, holder?.pid], [token, 1]);
+});
+
 test('a timeout does not wait long for a cluster that cannot name the holder', async () => {
   const { clock, join } = world();
   await join().coordinator.lock('l');

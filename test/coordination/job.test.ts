@@ -105,3 +105,22 @@ test('expect catches up on announced ticks that have passed within keepMs', asyn
   await settle();
   assert.deepEqual(ticks, [2, 4]);
 });
+
+test('expect ends with few requests after a long outage, while others announce too', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator, channel } = join();
+  const job = coordinator.job('j', () => undefined);
+  await job.close();
+  const missed = Array.from({ length: 100 }, (_, number) => minute(number));
+  await job.expect(missed);
+  clock.jump(100 * MINUTE_MS);
+  let requests = 0;
+  channel.fate = () => {
+    if (++requests > 1) cluster.put('j/@expected', minute(100 + requests).toISOString());
+    return requests > 10 ? 'noLeader' : 'done';
+  };
+  const expecting = watched(job.expect([minute(200)]));
+  await settle();
+  assert.deepEqual([expecting.isPending, expecting.error], [false, undefined]);
+  assert.equal(cluster.keys().filter((key) => key.startsWith('j/@pending/')).length, 100);
+});

@@ -12,7 +12,7 @@ import { isCreatedAt } from '../values.js';
 import { labelOf, type Operations } from './holder.js';
 import { LiveMap } from './mirror.js';
 import { decodeList, encodeList, type Item, type Replica, shareOf, toItems } from './shares.js';
-import { type Claim, createClaim, retry, warnOfFailure } from './work.js';
+import { type Claim, createClaim, retry, warnOfFailure, writeAll } from './work.js';
 
 /*
  * Each replica has one lease, with these keys:
@@ -27,8 +27,6 @@ import { type Claim, createClaim, retry, warnOfFailure } from './work.js';
 /** Each round reads all items, and the end of a lease deletes all keys of a replica at once. */
 const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
-/** Half of the operations that a transaction can have by default. Nested ones count too. */
-const ITEMS_PER_TXN = 64;
 /** Collects changes, because each round reads all items. */
 const ROUND_PAUSE_MS = 20;
 /** How long a round starts and stops work before the lease gets a turn to renew itself. */
@@ -239,7 +237,7 @@ class Session {
 
   /** Compares the keys with the share of this replica after each change. Ends only by throwing. */
   async #balance(operation: Operation): Promise<void> {
-    const { client, clock } = this.#context;
+    const { clock } = this.#context;
     const { signal } = operation;
     let revision = 0;
     for (;;) {
@@ -250,11 +248,7 @@ class Session {
       this.#lease.throwIfLost();
       signal.throwIfAborted();
       this.#hasChanged = false;
-      const writes = await this.#round();
-      for (let first = 0; first < writes.length; first += ITEMS_PER_TXN) {
-        const success = writes.slice(first, first + ITEMS_PER_TXN);
-        revision = (await client.txn({ success }, operation.repeatable)).header.revision;
-      }
+      revision = (await writeAll(this.#context, operation, await this.#round())) ?? revision;
     }
   }
 

@@ -1,5 +1,5 @@
 import { isDate } from 'node:util/types';
-import { compare, opDelete, opPut } from '../../client/messages.js';
+import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
@@ -11,7 +11,7 @@ import type { Call } from '../types.js';
 import { LiveMap } from './mirror.js';
 import { DEFAULT_KEEP_MS, KEEP, runOnce } from './once.js';
 import { DONE } from './own-keys.js';
-import { callBack, type Claim, isAbort, retry, warnOfFailure } from './work.js';
+import { callBack, type Claim, isAbort, retry, warnOfFailure, writeAll } from './work.js';
 
 /*
  * A job is `once` with a memory. Its keys:
@@ -109,7 +109,7 @@ export class Job implements AsyncDisposable {
   async trigger(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of trigger', tick, TICK);
     checkOptions('trigger', call, CALL);
-    await this.#run(call, (operation) => this.#trigger(operation, tick));
+    await this.#run(call, (operation) => this.#trigger(operation, [tick]));
   }
 
   /**
@@ -143,30 +143,31 @@ export class Job implements AsyncDisposable {
     return run(untilClosed(this.#context), { signal, timeoutMs }, work);
   }
 
-  async #trigger({ repeatable }: Operation, tick: Date): Promise<void> {
-    const isDone = compare(this.#recordKey(tick), 'value', '=', DONE);
-    const pending = opPut(this.#pendingPrefix + tick.toISOString(), '');
-    await this.#context.client.txn({ compare: [isDone], failure: [pending] }, repeatable);
+  async #trigger(operation: Operation, ticks: readonly Date[]): Promise<void> {
+    const unlessDone = ticks.map((tick) =>
+      opTxn({
+        compare: [compare(this.#recordKey(tick), 'value', '=', DONE)],
+        failure: [opPut(this.#pendingPrefix + tick.toISOString(), '')],
+      }),
+    );
+    await writeAll(this.#context, operation, unlessDone);
   }
 
   /** Triggers before it replaces, so that a crash in between loses no tick. */
   async #announce(operation: Operation, announced: string): Promise<void> {
     const { client } = this.#context;
     const key = `${this.#name}/@expected`;
-    for (;;) {
-      const [kv] = (await client.get(key, {}, operation.request)).kvs;
-      const previous = kv?.value.toString() ?? '';
-      for (const tick of previous.split(' ').map(dateOf)) {
-        const ageMs = this.#ageOf(tick);
-        // An older tick may be done, although its record has expired.
-        if (ageMs >= 0 && ageMs < this.#keepMs) await this.#trigger(operation, tick);
-      }
-      // Usually another replica has announced the same.
-      if (previous === announced) return;
-      const isUnchanged = compare(key, 'modRevision', '=', kv?.modRevision ?? 0);
-      const replace = { compare: [isUnchanged], success: [opPut(key, announced)] };
-      if ((await client.txn(replace, operation.repeatable)).succeeded) return;
-    }
+    const [kv] = (await client.get(key, {}, operation.request)).kvs;
+    const previous = kv?.value.toString() ?? '';
+    // An older tick may be done, although its record has expired.
+    const isDue = (tick: Date) => this.#ageOf(tick) >= 0 && this.#ageOf(tick) < this.#keepMs;
+    await this.#trigger(operation, previous.split(' ').map(dateOf).filter(isDue));
+    // Usually another replica has announced the same.
+    if (previous === announced) return;
+    // An announcement that another replica has made meanwhile is at least as recent, and stays.
+    const isUnchanged = compare(key, 'modRevision', '=', kv?.modRevision ?? 0);
+    const replace = { compare: [isUnchanged], success: [opPut(key, announced)] };
+    await client.txn(replace, operation.repeatable);
   }
 
   /** Completes each pending tick. Throws when the job is closed, or the watch is rejected. */

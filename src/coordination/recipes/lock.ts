@@ -254,28 +254,39 @@ export class ReadWriteLock {
   /** Acquires the lock together with other readers, like {@link Coordinator.lock}. */
   async read(options?: LockOptions): Promise<Lock> {
     checkOptions('read', options, LOCK);
-    return this.#acquire('read', `${this.name}/write/`, isReaderOrWriter, options);
+    const writers = { prefix: `${this.name}/write/`, matches: isReaderOrWriter };
+    return this.#acquire('read', writers, options);
   }
 
   /** Acquires the lock alone, like {@link Coordinator.lock}. */
   async write(options?: LockOptions): Promise<Lock> {
     checkOptions('write', options, LOCK);
-    const matches = (suffix: string, kv: KeyValue): boolean => {
-      const [, id] = /^(?:read|write)\/(.+)$/s.exec(suffix) ?? [];
-      return id !== undefined && isReaderOrWriter(id, kv);
-    };
-    return this.#acquire('write', `${this.name}/`, matches, options);
+    return this.#acquire('write', readersAndWritersOf(this.name), options);
   }
 
-  #acquire(mode: string, prefix: string, matches: OwnKeys['matches'], options?: LockOptions) {
+  #acquire(mode: string, blockers: OwnKeys, options?: LockOptions): Promise<Lock> {
     const { context, name } = this;
-    const keys = { queue: `${name}/${mode}`, blockers: { prefix, matches } };
-    return acquireOrExplain(context, { ...exclusiveLock(name), ...keys }, options);
+    const wanted = { ...exclusiveLock(name), queue: `${name}/${mode}`, blockers };
+    return acquireOrExplain(context, wanted, options);
   }
+}
+
+function readersAndWritersOf(name: string): OwnKeys {
+  const matches = (suffix: string, kv: KeyValue): boolean => {
+    const [, id] = /^(?:read|write)\/(.+)$/s.exec(suffix) ?? [];
+    return id !== undefined && isReaderOrWriter(id, kv);
+  };
+  return { prefix: `${name}/`, matches };
 }
 
 function isReaderOrWriter(id: string, { lease }: KeyValue): boolean {
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
+}
+
+/** The keys of all kinds of lock with this name, and of its election. */
+export function anyLockOf(name: string): OwnKeys {
+  const kinds = [candidatesOf(name), readersAndWritersOf(name)];
+  return { prefix: `${name}/`, matches: (...key) => kinds.some(({ matches }) => matches(...key)) };
 }
 
 /** The client with the oldest of these keys. */

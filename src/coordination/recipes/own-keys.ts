@@ -12,7 +12,7 @@ import { oldestIn, prefixRange } from '../values.js';
 
 /** The value of a key of `once` whose work is done. */
 export const DONE = 'done';
-/** The form of almost all lease IDs that a server chooses. */
+/** The form of all lease IDs that raftkv chooses, and of almost all of etcd and of 0.2.0. */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
 
 /** The keys of a recipe. */

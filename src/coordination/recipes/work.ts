@@ -1,13 +1,16 @@
 import { asError } from '../../lib/errors.js';
 import { emitProcessWarning } from '../../lib/logger.js';
-import type { Context } from '../context.js';
+import type { Context, Operation } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import type { Lease } from '../lease.js';
+import type { Operations } from './holder.js';
 
 /* What the recipes share that call functions of the application. */
 
 /** The pause after the first failure. It doubles with each further one. */
 const FIRST_RETRY_PAUSE_MS = 1_000;
+/** Half of the operations that a transaction can have by default. Nested ones count too. */
+const WRITES_PER_TXN = 64;
 
 /** The right to run work: that of {@link Coordinator.once}, of a tick, or of an item. */
 export interface Claim {
@@ -78,6 +81,23 @@ export async function retry(
     if (!signal.aborted) await clock.sleep(pauseMs, signal);
     pauseMs = Math.min(2 * pauseMs, maxPauseMs);
   }
+}
+
+/**
+ * Sends any number of independent writes, which must do no harm if they are repeated.
+ * @returns the revision after the last one. Undefined if there is none
+ */
+export async function writeAll(
+  { client }: Context,
+  operation: Operation,
+  writes: Operations,
+): Promise<number | undefined> {
+  let revision: number | undefined;
+  for (let first = 0; first < writes.length; first += WRITES_PER_TXN) {
+    const success = writes.slice(first, first + WRITES_PER_TXN);
+    revision = (await client.txn({ success }, operation.repeatable)).header.revision;
+  }
+  return revision;
 }
 
 /** The default of the options `onError`. */

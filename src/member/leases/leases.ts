@@ -237,10 +237,14 @@ export class Leases {
     return new MemberError('MEMBER_TIMEOUT', 'the leader did not respond in time');
   }
 
-  /** A positive random number, as in etcd. */
+  /**
+   * A positive random number, as in etcd. It always has 16 hexadecimal digits, by which the recipes
+   * recognise the key of a leader that has changed its lease.
+   */
   #randomId(): LeaseId {
     const { random } = this.context;
-    return (BigInt(random.below(2 ** 31)) << 32n) | BigInt(random.below(2 ** 32 - 1) + 1);
+    const high = random.below(2 ** 31) | (2 ** 28);
+    return (BigInt(high) << 32n) | BigInt(random.below(2 ** 32 - 1) + 1);
   }
 }
 
