@@ -23,7 +23,8 @@ const { SCHEDULE = '* * * * *', REPORT_MS = 20_000, TENANTS = 'a,b,c,d,e,f' } = 
 
 const app = Fastify({ logger: true });
 
-// Without dataDir, a replica keeps its copy of the data only while it runs.
+// Without dataDir, the files are in TMPDIR. A replica goes on with them after a crash, and deletes
+// them when it has left the cluster. In Kubernetes, mount an emptyDir volume at /tmp.
 const node = await startNode({
   cluster: { discover: PEERS.split(','), secret: PEER_SECRET },
   ...(PEER_URL && { listenPeerUrls: [PEER_URL] }),
@@ -47,23 +48,37 @@ app.put<{ Params: { name: string }; Body: boolean }>(
 );
 
 // One replica runs each tick. If a deploy or a crash interrupts it, another one runs it again.
+// node-cron's option `distributed` cannot do that: it only decides who begins a tick.
 const reports = coordinator.job(
   'reports',
-  async ({ tick, signal }) => {
-    app.log.info({ tick }, 'sending the report');
-    await sleep(Number(REPORT_MS), undefined, { signal });
-    app.log.info({ tick }, 'sent the report');
-  },
+  // After an outage several ticks are due. With the lock, they run one after the other.
+  ({ tick, signal }) =>
+    coordinator.withLock(
+      'sending',
+      (lock) => sendReport(tick, AbortSignal.any([signal, lock.signal])),
+      { signal },
+    ),
   { onError: (err, tick) => app.log.warn({ err, tick }, 'the report has failed') },
 );
+
+async function sendReport(tick: Date, signal: AbortSignal): Promise<void> {
+  app.log.info({ tick }, 'sending the report');
+  try {
+    await sleep(Number(REPORT_MS), undefined, { signal });
+    app.log.info({ tick }, 'sent the report');
+  } catch (error) {
+    app.log.info({ tick }, 'interrupted the report');
+    throw error; // only work that returns counts as done
+  }
+}
 
 // All replicas have the schedule. The scheduled time is the same for all, so it names the tick.
 const task = schedule(SCHEDULE, async ({ date }) => {
   await reports.trigger(date);
   await catchUp();
 });
-// Optional: if no replica runs at the time of the next three ticks, they run after the next start.
-const catchUp = (): Promise<void> => reports.expect(task.getNextRuns(3));
+// Optional: if no replica runs at the time of the next 60 ticks, they run after the next start.
+const catchUp = (): Promise<void> => reports.expect(task.getNextRuns(60));
 await catchUp();
 
 // Each tenant has one replica. It moves to another one only after this work has ended.

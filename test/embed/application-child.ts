@@ -1,5 +1,5 @@
 /* Run by applications.ts: an application with a node, which does what its parent asks. */
-import { existsSync } from 'node:fs';
+import { closeSync, existsSync } from 'node:fs';
 import { type Lock, type NodeOptions, startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
 
@@ -59,6 +59,8 @@ const commands = {
   crash(how: 'exit' | 'throw') {
     setImmediate(() => {
       if (how === 'exit') process.exit(1);
+      // Node.js would print the error into the output of the tests.
+      closeSync(process.stderr.fd);
       throw new Error('the test has asked for an uncaught exception');
     });
   },

@@ -74,7 +74,7 @@ export class Sandbox {
   }
 
   /** A host with only an IPv6 address, and the command that runs a program there. */
-  async addHost(): Promise<{ address: string; enter: string[] }> {
+  async addHost(): Promise<{ number: number; link: string; address: string; enter: string[] }> {
     const number = ++this.#hosts;
     const address = `fd00::1:${number}`;
     const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; exec sleep 3600'], {
@@ -87,6 +87,6 @@ export class Sandbox {
     await ip(`link add host${number} master hosts up type veth peer name eth0 netns ${holder.pid}`);
     const setUp = `ip link set lo up && ip link set eth0 up && ip address add ${address}/64 dev eth0 nodad`;
     await run('nsenter', [...enter, 'sh', '-c', setUp]);
-    return { address, enter: ['nsenter', ...enter] };
+    return { number, link: `host${number}`, address, enter: ['nsenter', ...enter] };
   }
 }
