@@ -27,6 +27,7 @@ x-member: &member
     RAFTKV_BACKUP_INTERVAL: ${BACKUP_INTERVAL:-}
     RAFTKV_BACKUP_RETENTION: ${BACKUP_RETENTION:-}
     RAFTKV_RESTORE_FROM: ${RESTORE_FROM:-}
+    RAFTKV_LOST_CLUSTER: ${LOST_CLUSTER:-}
     # With other names, so that the keys in your shell do not get into the containers.
     AWS_ACCESS_KEY_ID: ${S3_ACCESS_KEY_ID:-}
     AWS_SECRET_ACCESS_KEY: ${S3_SECRET_ACCESS_KEY:-}

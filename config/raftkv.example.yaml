@@ -67,6 +67,9 @@
 # Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
+# IDs of clusters that are lost for good. Replicas that have seen one of them may then bootstrap a new one. It is enough to give it to one replica, and it can stay.
+# lost-cluster: ''
+
 # Leave the cluster when stopping. For a temporary data directory.
 # leave-on-stop: false
 
@@ -196,7 +199,7 @@
 # Interval of the comparison that --compact-hash-check-enabled enables.
 # compact-hash-check-time: 1m
 
-# Folder or s3://BUCKET/PREFIX/ for scheduled backups. Of the members that share it, one writes each backup. Use another disk than for the data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: no backups.
+# Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data returns from the newest one. The folder must exist, on another disk than the data. S3 needs AWS_REGION or AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. Empty: no backups.
 # backup-dir: ''
 
 # Time between two backups.
@@ -205,10 +208,10 @@
 # Number of backups to keep. 0: all. Those from before a restore are never removed.
 # backup-retention: 7
 
-# Path to a key from age-keygen. It encrypts scheduled backups, and decrypts those of --restore-from. Further keys in the file only decrypt. Keep a copy: no backup has it.
+# Path to a key from age-keygen. It encrypts scheduled backups, and decrypts them for a restore. Further keys in the file only decrypt. Keep a copy: no backup has it.
 # backup-key-file: ''
 
-# Backup with which a new cluster begins: a file, or the newest one of a folder or of s3://BUCKET/PREFIX/. It has no effect while any member has data. If the folder or prefix has no backup, the cluster begins empty.
+# Backup with which a new cluster begins, instead of the newest in --backup-dir: a file, or the newest one of a folder or of s3://BUCKET/PREFIX/. With none on all members, it begins empty. It has no effect while any member has data. Remove it afterwards.
 # restore-from: ''
 
 # ---- Limits ----

@@ -3,16 +3,17 @@ import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
+import type { BackupStatus } from '../rpc/generated/raftkv.status.js';
 import type { Backup } from './format/writer.js';
 import {
-  backupsOfSeries,
-  type BackupStore,
+  type BackupName,
   formatBackupName,
+  lastBackups,
   obsoleteBackups,
-  type ScheduledBackup,
-  seriesOf,
-  UnverifiedBackupError,
-} from './stores/store.js';
+  scheduledAmong,
+  timelinesBefore,
+} from './names.js';
+import { type BackupStore, type StoredFile, UnverifiedBackupError } from './stores/store.js';
 
 /** The store is listed, and a failed backup is retried, after this time or a shorter interval. */
 const CHECK_MS = 60_000;
@@ -21,6 +22,13 @@ const PUBLICATION_POLL_MS = 100;
 const GRACE_PART = 0.2;
 const MIN_GRACE_MS = 5_000;
 const MAX_GRACE_MS = 600_000;
+
+const NO_LEADER = 'no leader has confirmed that this member is up to date; see `raftkv status`';
+
+type ScheduledBackup = BackupName & Pick<StoredFile, 'name' | 'sizeBytes'>;
+
+/** A backup of the timeline of this member, with the reading of its clock (ms) at the start. */
+type TimedBackup = ScheduledBackup & { readonly begunAt: number };
 
 /** src/metrics/metrics.ts gives these values their names. */
 export interface BackupCounts {
@@ -44,6 +52,8 @@ export interface BackupPorts {
 export interface BackupMember {
   readonly clusterId: bigint;
   readonly timelineId: bigint;
+  readonly pastTimelines: readonly bigint[];
+  readonly revision: number;
   readonly isLeader: boolean;
   readonly isPublished: boolean;
   readonly hasCorruptAlarm: boolean;
@@ -58,21 +68,32 @@ export interface BackupMember {
  * the latest backup writes the next. If it is late, the leader steps in, and after that any member.
  * So a store gets one backup in each interval, however many members share it, and restarts and
  * elections do not change the schedule. If two members do write at once, both backups are valid.
+ *
+ * Each member measures the interval with its own steady clock, from when a backup has appeared.
  */
 export class ScheduledBackups {
   readonly counts: BackupCounts = { completed: 0, failed: 0, latestTime: null, latestBytes: 0 };
   readonly #stopping = new AbortController();
   readonly #graceMs: number;
-  readonly #startTime: number;
+  /** Clock reading (ms) of the start, or of when the timeline was last left without a backup. */
+  #startedAt: number;
   #running: Promise<number> | null = null;
   /** The latest backup of this process. */
-  #written: ScheduledBackup | null = null;
+  #written: TimedBackup | null = null;
   /** Authentication was off when it began. */
   #isWrittenWithoutAuth = false;
   /** The uploads since `#written` that could not be read back. The store may still list them. */
   readonly #unverified = new Set<string>();
   /** Clock reading (ms). Each of those doubles the pause: a bucket may keep all of them. */
   #pausedUntil = -Infinity;
+  /** When the store was last listed, and when each backup in it had begun. */
+  #listed = { at: -Infinity, begunAt: new Map<string, number>() };
+  #latest: TimedBackup | undefined;
+  /** What a restore would take instead of `#latest`, or would have to choose from. */
+  #rivals: readonly string[] = [];
+  #error: { readonly text: string; readonly at: number } | null = null;
+  /** No backup has succeeded since `#error`. */
+  #isFailing = false;
 
   constructor(
     private readonly member: BackupMember,
@@ -81,7 +102,7 @@ export class ScheduledBackups {
     private readonly ports: BackupPorts,
   ) {
     this.#graceMs = Math.min(Math.max(GRACE_PART * plan.intervalMs, MIN_GRACE_MS), MAX_GRACE_MS);
-    this.#startTime = ports.wallClock();
+    this.#startedAt = ports.clock.now();
   }
 
   start(): void {
@@ -94,8 +115,22 @@ export class ScheduledBackups {
     await this.#running;
   }
 
-  get #series(): string {
-    return seriesOf(this.member.clusterId, this.member.timelineId);
+  /** @param restoreFrom the option of this member */
+  status(restoreFrom: string | null): BackupStatus {
+    const now = this.ports.clock.now();
+    const secondsSince = (at: number) => Math.floor((now - at) / 1000);
+    const since = Math.max(this.#latest?.begunAt ?? -Infinity, this.#startedAt);
+    return {
+      ageSeconds: this.#latest ? secondsSince(this.#latest.begunAt) : -1,
+      error: this.#error?.text ?? '',
+      errorAgeSeconds: secondsSince(this.#error?.at ?? now),
+      isFailing: this.#isFailing || now - since > 2 * (this.plan.intervalMs + 2 * this.#graceMs),
+      warning: warningOf(restoreFrom, this.#rivals),
+    };
+  }
+
+  get #timelineId(): bigint {
+    return this.member.timelineId || this.member.clusterId;
   }
 
   /** Runs until `stop`. Never rejects. */
@@ -110,7 +145,7 @@ export class ScheduledBackups {
 
   /** Returns the time until the next backup of this member may be due. Never rejects. */
   async #backUpIfDue(): Promise<number> {
-    const { clock, wallClock, logger, openStore } = this.ports;
+    const { clock, logger, openStore } = this.ports;
     try {
       // Before its publication, a member may not know its timeline, which is part of the names.
       while (!this.member.isPublished) {
@@ -118,63 +153,98 @@ export class ScheduledBackups {
         await clock.sleep(PUBLICATION_POLL_MS);
       }
       const store = await openStore(this.#stopping.signal);
-      const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
-      const backups = backupsOfSeries(files, this.#series);
-      const dueInMs = this.#dueTime(this.#recordLatest(backups)) - wallClock();
-      const waitMs = Math.max(dueInMs, this.#pausedUntil - clock.now());
-      if (waitMs > 0) return waitMs;
-      const written = await this.#write(store);
-      await this.#prune(store, backups, written);
-      return Math.max(0, this.#dueTime(written) - wallClock());
+      const stored = await this.#list(store);
+      if (this.#dueAt() <= clock.now()) {
+        if (this.#pausedUntil > clock.now()) return this.#pausedUntil - clock.now();
+        await this.#prune(store, stored, await this.#write(store, stored));
+      }
+      this.#isFailing = false;
+      return Math.max(0, this.#dueAt() - clock.now());
     } catch (thrown) {
       if (this.#stopping.signal.aborted) return 0;
+      const err = asError(thrown);
       this.counts.failed++;
-      const fields = { err: asError(thrown), directory: this.plan.directory };
-      logger.error(fields, 'backup failed, retrying later');
+      this.#error = { text: err.message, at: clock.now() };
+      // The status shows a missing leader anyway, and must not blame the backups when it is back.
+      this.#isFailing ||= err.message !== NO_LEADER;
+      logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
     }
   }
 
-  /** Returns the latest backup. One with a time in the future must not stop the schedule. */
-  #recordLatest(backups: readonly ScheduledBackup[]): ScheduledBackup | undefined {
-    const limit = this.ports.wallClock() + this.#graceMs;
+  /** Returns the backups of all timelines, and records the latest one of this timeline. */
+  async #list(store: BackupStore): Promise<ScheduledBackup[]> {
+    const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
+    const stored = scheduledAmong(files);
+    const at = this.ports.clock.now();
+    const timed = stored
+      .filter(({ timelineId }) => timelineId === this.#timelineId)
+      .map((backup) => ({ ...backup, begunAt: this.#startOf(backup, at) }));
+    this.#listed = { at, begunAt: new Map(timed.map(({ name, begunAt }) => [name, begunAt])) };
     // Not every store lists a new file at once.
-    const latest = [...backups, ...(this.#written ? [this.#written] : [])]
-      .filter(({ time }) => time <= limit)
-      .sort((a, b) => a.time - b.time || Number(a.member > b.member) - Number(a.member < b.member))
-      .at(-1);
-    this.counts.latestTime = latest?.time ?? null;
+    const [latest] = [...timed, ...(this.#written ? [this.#written] : [])]
+      .filter(({ begunAt, timelineId }) => begunAt > -Infinity && timelineId === this.#timelineId)
+      .sort((a, b) => b.begunAt - a.begunAt || (a.member < b.member ? 1 : -1));
+    this.#recordLatest(latest, stored);
+    return stored;
+  }
+
+  /**
+   * A new backup has appeared since the last listing. The time in its name only says when within
+   * that period. At the first listing, one from the future counts as infinitely old.
+   */
+  #startOf({ name, time }: ScheduledBackup, now: number): number {
+    if (name === this.#written?.name) return this.#written.begunAt;
+    const ageMs = this.ports.wallClock() - time;
+    const claimed = ageMs < -this.#graceMs ? -Infinity : now - Math.max(ageMs, 0);
+    return this.#listed.begunAt.get(name) ?? Math.max(claimed, this.#listed.at);
+  }
+
+  #recordLatest(latest: TimedBackup | undefined, stored: readonly ScheduledBackup[]): void {
+    const { clock, wallClock } = this.ports;
+    if (this.#latest && !latest) this.#startedAt = clock.now();
+    this.#latest = latest;
+    this.counts.latestTime = latest ? Math.round(wallClock() - clock.now() + latest.begunAt) : null;
     this.counts.latestBytes = latest?.sizeBytes ?? 0;
-    return latest;
+    const highest = Math.max(latest?.revision ?? 0, this.member.revision);
+    const isOwn = ({ timelineId, revision }: ScheduledBackup) =>
+      timelineId === this.#timelineId && revision <= highest;
+    const last = latest ? lastBackups([...stored, latest]) : [];
+    this.#rivals = last.filter((backup) => !isOwn(backup)).map(({ name }) => name);
   }
 
-  #dueTime(latest: ScheduledBackup | undefined): number {
+  #dueAt(): number {
+    const latest = this.#latest;
     const followerMs = this.member.isLeader ? 0 : this.#graceMs;
-    if (latest === undefined) return this.#startTime + followerMs;
+    if (latest === undefined) return this.#startedAt + followerMs;
     // A new cluster writes its first backup before it has users. It must not return from that one.
-    const isOwn = latest.name === this.#written?.name;
-    if (isOwn && this.#isWrittenWithoutAuth && this.member.auth.view.isEnabled) return latest.time;
+    const isWithoutAuth = latest.name === this.#written?.name && this.#isWrittenWithoutAuth;
+    if (isWithoutAuth && this.member.auth.view.isEnabled) return latest.begunAt;
     const lateMs = latest.member === this.name ? 0 : this.#graceMs + followerMs;
-    return latest.time + this.plan.intervalMs + lateMs;
+    return latest.begunAt + this.plan.intervalMs + lateMs;
   }
 
-  async #write(store: BackupStore): Promise<ScheduledBackup> {
+  async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    const begunAt = clock.now();
-    // As in the name, so that all members compute the same times.
-    const time = Math.floor(wallClock() / 1000) * 1000;
+    // As for a backup that another member begins at this moment, so that both see the same order.
+    const begunAt = this.#listed.at;
+    const time = wallClock();
     await this.#requireCurrentData();
-    const isWithoutAuth = !this.member.auth.view.isEnabled;
+    const { clusterId, pastTimelines, auth, dataBytes } = this.member;
+    const isWithoutAuth = !auth.view.isEnabled;
+    const timelineId = this.#timelineId;
+    const after = timelinesBefore(timelineId, pastTimelines, stored);
     const backup = await this.member.openBackup();
-    const { revision } = backup;
-    const named = { member: this.name, time, series: this.#series, revision };
+    const { revision, index } = backup;
+    const named = { member: this.name, time, clusterId, timelineId, after, index, revision };
     const name = formatBackupName(named) + store.suffix;
     try {
-      const sizeBytes = await store.write(name, this.#chunksOf(backup), this.member.dataBytes);
-      this.#written = { ...named, name, sizeBytes, modifiedTime: time };
+      if (timelineId !== this.#timelineId) throw new Error('a restore has replaced the data');
+      const sizeBytes = await store.write(name, this.#chunksOf(backup), dataBytes);
+      this.#written = { ...named, name, sizeBytes, begunAt };
       this.#isWrittenWithoutAuth = isWithoutAuth;
       this.#unverified.clear();
-      this.#recordLatest([]);
+      this.#recordLatest(this.#written, stored);
       this.counts.completed++;
       const durationMs = Math.round(clock.now() - begunAt);
       logger.info(
@@ -194,14 +264,13 @@ export class ScheduledBackups {
     }
   }
 
-  /** Backups of other series stay: after a restore, they are all that is left of the past. */
   async #prune(
     store: BackupStore,
-    earlier: readonly ScheduledBackup[],
+    stored: readonly ScheduledBackup[],
     written: ScheduledBackup,
   ): Promise<void> {
-    const { retention } = this.plan;
-    const files = obsoleteBackups(earlier, written, retention).map(({ name }) => name);
+    const earlier = stored.filter(({ name }) => name !== written.name);
+    const files = obsoleteBackups(earlier, written, this.plan.retention).map(({ name }) => name);
     for (const name of files) await store.remove(name);
     if (files.length > 0) this.ports.logger.info({ files }, 'removed old backups');
   }
@@ -216,13 +285,7 @@ export class ScheduledBackups {
       const forget = onAbort(this.#stopping.signal, () =>
         reject(new Error('the member is stopping')),
       );
-      const onFailure = (cause: unknown) => {
-        reject(
-          new Error('no leader has confirmed that this member is up to date; see `raftkv status`', {
-            cause,
-          }),
-        );
-      };
+      const onFailure = (cause: unknown) => reject(new Error(NO_LEADER, { cause }));
       void this.member.linearizableRead().then(resolve, onFailure).finally(forget);
     });
     if (this.member.hasCorruptAlarm) {
@@ -238,4 +301,12 @@ export class ScheduledBackups {
       yield chunk;
     }
   }
+}
+
+/** See `BackupStatus.warning` in proto/status.proto. */
+function warningOf(restoreFrom: string | null, rivals: readonly string[]): string {
+  if (restoreFrom !== null) return `--restore-from is ${restoreFrom}; remove that option`;
+  if (rivals.length === 0) return '';
+  const more = rivals.length > 1 ? ` and ${rivals.length - 1} more` : '';
+  return `its backups compete with ${rivals[0]}${more}; move the obsolete ones away`;
 }

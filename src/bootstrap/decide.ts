@@ -112,11 +112,13 @@ function configurationOf({ configuration, cluster }: MemberAnswer): Configuratio
 /** Why the replicas must not create a cluster, although none of them has one. */
 function obstacleToBootstrap(known: Knowledge, policy: SelfManagedPolicy): string | null {
   const { own, answers, withOwnId, gaps, seenCluster } = known;
-  if (seenCluster !== null) {
+  const lost = [own, ...answers].flatMap(({ lostClusters }) => lostClusters);
+  if (seenCluster !== null && !lost.includes(seenCluster)) {
     return (
-      `this replica has seen cluster ${seenCluster.id}, and none of its members answers now; ` +
-      `start them. If that cluster is lost for good, delete ${seenCluster.path} ` +
-      'to allow a new one, which has no keys or users unless it restores a backup'
+      `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
+      'start them. If that cluster is lost for good, restart one replica with ' +
+      `--lost-cluster ${seenCluster} to allow a new one, which has no keys or users ` +
+      'unless it restores a backup'
     );
   }
   if (gaps.length > 0) {
@@ -182,9 +184,8 @@ function bootstrap({ own, answers }: Knowledge, { voters }: SelfManagedPolicy): 
     if (bootstrapper) return waitFor(`${first} is about to bootstrap the cluster`);
     return { kind: 'bootstrap', members };
   }
-  const { location } = beginning.backup;
-  if (bootstrapper) return waitFor(`${first} restores ${location}`);
-  return { kind: 'restore', members, location };
+  if (bootstrapper) return waitFor(`${first} restores ${beginning.location}`);
+  return { kind: 'restore', members, choice: beginning };
 }
 
 /** Those that a leader would choose, so that no vote has to move after the bootstrap. */

@@ -1,3 +1,4 @@
+import type { Choice } from '../backup/restore/offers.js';
 import type { Bootstrap } from '../config/server-config.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
@@ -22,14 +23,14 @@ export type Policy = SelfManagedPolicy | StaticPolicy;
 
 /** The latest survey, and what the process remembers of earlier ones. */
 export interface Knowledge extends Survey {
-  /** What this process answers. With `--restore-from`, that has its backup. */
+  /** What this process answers. That includes its backups. */
   readonly own: Replica;
   /** The latest answers of all surveys, the oldest first. */
   readonly recent: readonly Answer[];
-  /** Whether another process has ever answered that it has `--restore-from`. */
+  /** Whether another process has ever answered that it has a place with backups. */
   readonly hasSeenOffer: boolean;
-  /** A cluster that this replica has seen, and the file that records it. */
-  readonly seenCluster: { readonly id: string; readonly path: string } | null;
+  /** The id of a cluster that this replica has seen, in hexadecimal. */
+  readonly seenCluster: string | null;
 }
 
 export type Decision =
@@ -67,7 +68,7 @@ export type Decision =
   | {
       readonly kind: 'restore';
       readonly members: readonly MemberRecord[];
-      readonly location: string;
+      readonly choice: Choice;
     };
 
 export function wait(reason: string): Decision & { readonly kind: 'wait' } {

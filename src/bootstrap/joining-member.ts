@@ -1,4 +1,4 @@
-import type { Restorer } from '../backup/restore/offers.js';
+import type { Choice, Restorer } from '../backup/restore/offers.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
@@ -33,7 +33,7 @@ const MAX_RECENT_ANSWERS = 64;
 /** In the data directory of a replica: the id of the last cluster that it has seen. */
 export const SEEN_CLUSTER_FILE = 'seen-cluster';
 
-/** From now on the replica bootstraps no cluster, until an operator deletes the file. */
+/** From now on the replica bootstraps no cluster, until an operator says that this one is lost. */
 export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigint): Promise<void> {
   return disk.writeFile(SEEN_CLUSTER_FILE, Buffer.from(`${formatId(clusterId)}\n`));
 }
@@ -48,18 +48,20 @@ export interface JoiningMemberParts {
   readonly policy: Policy;
   readonly peerURLs: readonly string[];
   readonly zone?: string;
+  /** `--lost-cluster`. */
+  readonly lostClusters?: readonly string[];
   readonly clock: Clock;
   /** Of a self-managed cluster that this replica creates. */
   readonly firstRevision: () => number;
   readonly random: Random;
   readonly logger: Logger;
-  readonly disk: Pick<Disk, 'path' | 'readFile' | 'writeFile'>;
+  readonly disk: Pick<Disk, 'readFile' | 'writeFile'>;
   readonly discovery: Discovery;
   /** Those of the last member of this replica. Discovery may not show who leads them now. */
   readonly formerPeerUrls?: readonly string[];
   /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
   readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
-  /** Null without `--restore-from`. */
+  /** Null if it has no place with backups, or must begin empty. */
   readonly restorer: Restorer | null;
   /** Called before each pause, and before a restore. */
   readonly onWait: (reason: string) => Promise<void>;
@@ -101,6 +103,7 @@ export class JoiningMember {
       bootstrapperId: this.#bootstrapperId,
       restore: this.parts.restorer?.offer,
       zone: this.parts.zone ?? '',
+      lostClusters: this.parts.lostClusters ?? [],
       voters: policy.kind === 'static' ? 0 : policy.voters,
     };
   }
@@ -131,7 +134,6 @@ export class JoiningMember {
     const { answers, withOwnId } = found;
     this.#recent = [...this.#recent, ...answers, ...withOwnId].slice(-MAX_RECENT_ANSWERS);
     this.#hasSeenOffer ||= answers.some(({ restore }) => restore);
-    // The operator may delete the file at any time.
     const id = (await disk.readFile(SEEN_CLUSTER_FILE))?.toString().trim();
     const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
     if (clusters.length > 0) this.#isProposing = false;
@@ -145,7 +147,7 @@ export class JoiningMember {
       if (!isListed && this.#promised.length > 0) this.#promise([], undefined);
       if (id !== formatId(seen.clusterId)) await recordSeenCluster(disk, seen.clusterId);
     }
-    const seenCluster = id === undefined ? null : { id, path: `${disk.path}/${SEEN_CLUSTER_FILE}` };
+    const seenCluster = id ?? null;
     return { ...found, recent: this.#recent, hasSeenOffer: this.#hasSeenOffer, seenCluster };
   }
 
@@ -164,7 +166,7 @@ export class JoiningMember {
       case 'bootstrap':
         return this.#bootstrap(decision);
       case 'restore':
-        return this.#restore(decision.members, decision.location);
+        return this.#restore(decision.members, decision.choice);
     }
   }
 
@@ -207,11 +209,12 @@ export class JoiningMember {
   }
 
   /** A data directory belongs to one cluster id. So two members that restore never mix data. */
-  async #restore(members: readonly MemberRecord[], location: string): Promise<NewIdentity | Wait> {
+  async #restore(members: readonly MemberRecord[], choice: Choice): Promise<NewIdentity | Wait> {
+    const { location } = choice;
     const { random, restorer, onWait } = this.parts;
     await onWait(`this member restores ${location}`);
     const ids = { memberId: this.#id, clusterId: randomId(random) };
-    const isRestored = await restorer?.restore({ ...ids, members });
+    const isRestored = await restorer?.restore({ ...ids, members }, choice);
     if (!isRestored) return wait(`failed to restore ${location}`);
     return { ...ids, initialMembers: [], joinedMembers: [] };
   }

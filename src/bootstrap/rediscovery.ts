@@ -295,7 +295,7 @@ function hasData({ cluster, leaderId, firstRevision }: Replica): boolean {
   return cluster.timeline?.isOpen !== true || leaderId !== 0n || firstRevision !== 0;
 }
 
-/** It has no entries, or only the backup of `--restore-from`, which can be restored again. */
+/** It has no entries, or only a backup, which can be restored again. */
 function hasNothingToLose(member: ReplicaMember): boolean {
   const { lastIndex } = member.consensus.log;
   // `raftkv snapshot restore` creates members without `management`.

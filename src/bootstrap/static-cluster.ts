@@ -55,11 +55,12 @@ function restore({ own, answers }: Knowledge, { members, memberId }: StaticPolic
   const beginning = chooseBeginning([own, ...answers].map(candidateOf));
   if (beginning.kind === 'empty') return null;
   if (beginning.kind === 'wait') {
-    const isFinal = members.length === 1 && own.restore?.isUnknown === false;
-    if (isFinal) throw new ConfigError(`cannot restore: ${own.restore?.problem}`);
+    const { problem = '', isUnknown = false } = own.restore ?? {};
+    const isFinal = members.length === 1 && problem !== '' && !isUnknown;
+    if (isFinal) throw new ConfigError(`cannot restore: ${problem}`);
     return beginning;
   }
-  const { location } = beginning.backup;
+  const { location } = beginning;
   const begun = answers.find(hasCluster);
   if (begun) {
     return wait(
@@ -67,7 +68,7 @@ function restore({ own, answers }: Knowledge, { members, memberId }: StaticPolic
     );
   }
   if (beginning.url !== urlOf(own)) return wait(`${beginning.url} restores ${location}`);
-  return { kind: 'restore', members: initialMemberRecords(members), location } as const;
+  return { kind: 'restore', members: initialMemberRecords(members), choice: beginning } as const;
 }
 
 /** A cluster that another member has restored, and in which this member has never started. */

@@ -22,14 +22,17 @@ export async function openLocation(location: string, keyPath: string, signal: Ab
   return { store: await openBackupStore(folder, keyPath || null, signal), name };
 }
 
-/** Scheduled backups and other files, with what their names say. The oldest first. */
+/** Scheduled backups and other files. `isNewest`: a restore would take it, or ask a person. */
 export async function backupsOf(store: BackupStore) {
-  const { isBackupName } = await import('../backup/stores/store.js');
-  const { foundOf } = await import('../backup/restore/source.js');
-  return (await filesOf(store))
-    .filter(({ name }) => isBackupName(name))
-    .map((file) => foundOf(store, file))
-    .sort((a, b) => a.time - b.time || a.revision - b.revision);
+  const { isBackupName, parseBackupName } = await import('../backup/names.js');
+  const { newestAmong } = await import('../backup/restore/offers.js');
+  const files = (await filesOf(store)).filter(({ name }) => isBackupName(name));
+  const newest = new Set(newestAmong(files.map(({ name }) => name)));
+  return files.map((file) => ({
+    ...file,
+    scheduled: parseBackupName(file.name),
+    isNewest: newest.has(file.name),
+  }));
 }
 
 async function filesOf(store: BackupStore): Promise<StoredFile[]> {
@@ -38,14 +41,17 @@ async function filesOf(store: BackupStore): Promise<StoredFile[]> {
   return files;
 }
 
-/** The file of this name. Without one, the backup that `--restore-from` would try first. */
+/** The file of this name. Without one, the backup that a new cluster would try first. */
 export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
   const location = store.locationOf(name ?? '');
   if (name === null) {
-    const { newestOf } = await import('../backup/restore/offers.js');
-    const newest = newestOf(await backupsOf(store));
-    if (newest) return newest;
-    throw commandError(`${location} has no backup`);
+    const [newest, other] = (await backupsOf(store)).filter(({ isNewest }) => isNewest);
+    if (newest === undefined) throw commandError(`${location} has no backup`);
+    if (other === undefined) return newest;
+    throw commandError(
+      `cannot tell whether ${newest.name} or ${other.name} has the data that count; ` +
+        `name a file of \`raftkv snapshot list ${location}\``,
+    );
   }
   // A folder does not need the size, and may permit no listing.
   if (!parseS3Url(location)) return { name, sizeBytes: 0 };

@@ -15,6 +15,7 @@ import {
 import {
   ClusterStatusService,
   type DescribedMember,
+  type MemberStatus,
   type MissingVotersResponse,
 } from '../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../rpc/status.js';
@@ -24,15 +25,16 @@ import { ExitCode, Failure } from './failure.js';
 import { askWhyWaiting, lacksGrpc, WaitingError } from './waiting.js';
 
 /** The status of a member, or why it is unknown. */
-export interface MemberView extends Details {
+export interface MemberView extends Details, Partial<Reports> {
   readonly member: Member;
   /** Its first client URL. Empty when it has not started yet, or serves no clients. */
   readonly endpoint: string;
   readonly status: StatusResponse | null;
   readonly error: string;
-  /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
-  readonly secondClusterUrl?: string;
 }
+
+/** See `MemberStatus` in proto/status.proto. */
+type Reports = Pick<MemberStatus, 'secondClusterUrl' | 'backups' | 'discoveryGaps'>;
 
 /** See `DescribedMember` in proto/status.proto. */
 type Details = Pick<
@@ -119,7 +121,8 @@ function viewOf(described: DescribedMember): MemberView {
     errors: leaderId === 0n ? [EtcdError.noLeader, ...errors] : errors,
   };
   const status = StatusResponse.decode(StatusResponse.encode(fields));
-  return { ...view, status, error: '', secondClusterUrl: described.status.secondClusterUrl };
+  const { secondClusterUrl, backups, discoveryGaps } = described.status;
+  return { ...view, status, error: '', secondClusterUrl, backups, discoveryGaps };
 }
 
 /** For each endpoint, the status of the member that answers there, or the error. */

@@ -3,6 +3,7 @@ import { open } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { dirname, join, resolve } from 'node:path';
 import { ClientError, hasReason } from '../client/errors.js';
+import { NO_RESTORE } from '../config/backups.js';
 import { ConfigError } from '../config/errors.js';
 import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
@@ -14,6 +15,7 @@ import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { lookupUntil } from '../lib/names.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
+import { backupFindings, discoveryProblems, tryBackupDir } from './backup-checks.js';
 import {
   alarmsOf,
   askEndpoints,
@@ -132,6 +134,7 @@ async function checkMember({ config, memberId }: Found, globals: Globals): Promi
         return [];
       },
     )),
+    ...(await tryBackupDir(config)).map((found) => ({ ...found, check: 'backups' })),
     ...checkRestoreSource(config),
     ...(isRunning ? [] : await checkPorts(config)),
     ...(await checkPeers(config, globals.dialTimeoutMs)),
@@ -237,7 +240,7 @@ function checkDirectory(directory: string, quotaBytes: number | null): Promise<r
 /** A warning only: the file or folder has to exist for one of the members. */
 function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   if (restoreFrom === null || parseS3Url(restoreFrom) !== null) return [];
-  if (fs.existsSync(restoreFrom)) return [];
+  if (restoreFrom === NO_RESTORE || fs.existsSync(restoreFrom)) return [];
   const advice =
     'members without data wait until one of them has it: put the backup there, ' +
     'or create the folder if the cluster is new';
@@ -426,6 +429,8 @@ export function judgeCluster(report: ClusterReport): Finding[] {
     ...findings,
     ...troublesOf(views).map(({ found, advice }) => error('member', found, advice)),
     ...alarmsOf(views).map(({ found, advice }) => error('alarms', found, advice)),
+    ...backupFindings(views).map((found) => ({ ...found, check: 'backups' })),
+    ...discoveryProblems(views).map(({ found, advice }) => warning('discovery', found, advice)),
   ];
 }
 

@@ -12,6 +12,9 @@ export interface BackupPlan {
   readonly retention: number;
 }
 
+/** The value of `--restore-from` with which a cluster begins empty beside backups. */
+export const NO_RESTORE = 'none';
+
 /** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */
 const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
 export type ScheduleKey = (typeof SCHEDULE_KEYS)[number];
@@ -32,7 +35,8 @@ export function resolveBackups(
     );
   }
   const directory = isBucket ? backupDir.replace(/\/?$/, '/') : backupDir;
-  const restoreFrom = values.restoreFrom === backupDir ? directory : values.restoreFrom;
+  const isSame = values.restoreFrom?.replace(/\/$/, '') === backupDir.replace(/\/$/, '');
+  const restoreFrom = isSame ? null : values.restoreFrom;
   return { backups: { directory, intervalMs, retention }, restoreFrom };
 }
 

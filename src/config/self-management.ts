@@ -89,8 +89,9 @@ export function selfManagementWarnings(
 ): string[] {
   const ignored: readonly OptionKey[] = isSelfManaged
     ? ['initialCluster', 'initialClusterState', 'initialClusterToken', 'maxLearners']
-    : ['voters', 'allowBootstrap', 'leaveOnStop'];
+    : ['voters', 'allowBootstrap', 'lostCluster', 'leaveOnStop'];
   const condition = `${isSelfManaged ? 'with' : 'without'} ${nameOf('join')}`;
-  const isChanged = (key: OptionKey) => values[key] !== options[key].read(undefined, '');
+  const isChanged = (key: OptionKey) =>
+    String(values[key]) !== String(options[key].read(undefined, ''));
   return ignored.filter(isChanged).map((key) => `${nameOf(key)} has no effect ${condition}`);
 }

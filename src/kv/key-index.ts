@@ -9,7 +9,7 @@ import type { StepBudget, Steps } from './steps.js';
 const FAN_OUT = 64;
 
 /** Memory of a key besides its bytes. */
-const KEY_BYTES = 120;
+export const KEY_BYTES = 120;
 /**
  * A deleted key needs as much. It counts less, so that the alarm NOSPACE can end after all keys
  * were deleted and compacted: a compaction keeps the deletions at its own revision.

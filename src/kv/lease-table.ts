@@ -110,8 +110,8 @@ interface Reattachment {
 }
 
 /** Memory of a lease, with its timer on the leader, and of an attached key. */
-const LEASE_MEMORY_BYTES = 400;
-const ATTACHED_KEY_BYTES = 60;
+export const LEASE_MEMORY_BYTES = 400;
+export const ATTACHED_KEY_BYTES = 60;
 
 /** So many keys change their lease without a pause, so that reads of leases rarely wait. */
 const KEYS_AT_ONCE = 1000;

@@ -23,6 +23,7 @@ export const FRESH_STATE: StateRecord = {
   timelineId: 0n,
   timelineOrigin: 0n,
   timelineAncestors: [],
+  timelineRestoredFrom: [],
   ...NO_SETTINGS,
 };
 

@@ -119,6 +119,11 @@ export interface TimelineRecord {
   readonly id: bigint;
   readonly origin: bigint;
   readonly ancestors: readonly bigint[];
+  /**
+   * The timeline of the backup that the cluster began with, and those that it has passed over. They
+   * are no `ancestors`: their members may be alive and have newer data, so they must not give way.
+   */
+  readonly restoredFrom: readonly bigint[];
 }
 
 /** The current members and the ids of removed ones. */
@@ -280,7 +285,7 @@ export class MemberTable {
   constructor(
     records: readonly Member[],
     commandVersion: number,
-    timeline: TimelineRecord = { id: 0n, origin: 0n, ancestors: [] },
+    timeline: TimelineRecord = { id: 0n, origin: 0n, ancestors: [], restoredFrom: [] },
     settings = NO_SETTINGS,
   ) {
     for (const { isRemoved, ...member } of records) {

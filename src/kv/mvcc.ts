@@ -11,11 +11,11 @@ import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
 export const FIRST_REVISION = 1;
 
 /** Memory of each change of a key but the newest: 90 bytes for the first, 40 for the others. */
-const OLDER_CHANGE_BYTES = 60;
+export const OLDER_CHANGE_BYTES = 60;
 
 /** V8 stores a number from here on in an object of its own, and each key has two revisions. */
-const BOXED_REVISION = 2 ** 31;
-const BOXED_REVISIONS_BYTES = 2 * 16;
+export const BOXED_REVISION = 2 ** 31;
+export const BOXED_REVISIONS_BYTES = 2 * 16;
 
 /** The compact revision of a store that was never compacted. */
 export const NEVER_COMPACTED = -1;

@@ -91,7 +91,7 @@ export class KvStateMachine {
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
-    const timeline = { id, origin, ancestors };
+    const timeline = { id, origin, ancestors, restoredFrom: state.timelineRestoredFrom };
     const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
     const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
@@ -446,6 +446,7 @@ export class KvStateMachine {
       timelineId: this.timeline.id,
       timelineOrigin: this.timeline.origin,
       timelineAncestors: this.timeline.ancestors,
+      timelineRestoredFrom: this.timeline.restoredFrom,
       ...this.settings,
     };
   }

@@ -14,6 +14,7 @@ import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/por
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type {
+  BackupStatus,
   ClusterHealth,
   DescribedMember,
   RepairResponse,
@@ -204,6 +205,12 @@ export class Member implements MemberApi {
     return this.incarnations.timeline.id;
   }
 
+  /** The timelines that this one was made from or has replaced, its parent first. */
+  get pastTimelines(): bigint[] {
+    const { ancestors, restoredFrom } = this.#keySpace.kv.timeline;
+    return [...ancestors, ...restoredFrom];
+  }
+
   /** Whether some member has the alarm CORRUPT. */
   get hasCorruptAlarm(): boolean {
     return this.#keySpace.kv.alarms.has(AlarmType.corrupt);
@@ -242,6 +249,16 @@ export class Member implements MemberApi {
   /** Shows in the status and the metrics that another cluster answers at `url`. Empty: none. */
   reportSecondCluster(url: string): void {
     this.#parts.reporter.secondClusterUrl = url;
+  }
+
+  /** See `MemberStatus.discovery_gaps` in proto/status.proto. */
+  reportDiscoveryGaps(gaps: readonly string[]): void {
+    this.#parts.reporter.discoveryGaps = gaps;
+  }
+
+  /** Shows the scheduled backups in the status. */
+  reportBackups(describe: () => BackupStatus): void {
+    this.#parts.reporter.describeBackups = describe;
   }
 
   recentHealth(): Promise<ClusterHealth | undefined> {

@@ -1,7 +1,9 @@
 import { removeDownload, RestoreSource } from '../backup/restore/source.js';
+import { openBackupStore } from '../backup/stores/location.js';
 import type { Policy } from '../bootstrap/decision.js';
 import { JoiningMember, type NewIdentity } from '../bootstrap/joining-member.js';
 import { type Discovery, listOf } from '../bootstrap/survey.js';
+import { NO_RESTORE } from '../config/backups.js';
 import { ConfigError } from '../config/errors.js';
 import { initialClusterText, type InitialMember, memberIdOf } from '../config/initial-cluster.js';
 import { requireBootstrap, type ServerConfig } from '../config/server-config.js';
@@ -34,7 +36,7 @@ export interface IdentityParts extends Ports {
 
 /**
  * Reads the identity from the data directory. A member without data bootstraps a new cluster,
- * perhaps from the backup of --restore-from, or joins an existing one.
+ * perhaps from a backup, or joins an existing one.
  * @throws DamageError, ConfigError, and the errors of JoiningMember.run
  */
 export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {
@@ -55,27 +57,31 @@ export async function ownIdentity(parts: IdentityParts): Promise<OwnIdentity> {
 /** Connects src/bootstrap to the machine. */
 async function findCluster(parts: IdentityParts): Promise<NewIdentity> {
   const { config, waiting, replica, signal = new AbortController().signal } = parts;
-  const { restoreFrom } = config;
+  const { restoreFrom, backups } = config;
+  const mayRestore = restoreFrom === null ? backups !== null : restoreFrom !== NO_RESTORE;
   const openPorts = async (): Promise<void> => {
     await waiting.openProbes();
     await waiting.openPeerPort(() => joining.describe());
   };
+  const clock = new SystemClock();
+  const openStore = (location: string) => openBackupStore(location, config.backupKeyFile, signal);
   const joining = new JoiningMember({
     ...parts,
     policy: policyOf(config),
     peerURLs: urlsOf(config.initialAdvertisePeerUrls).sort(),
     zone: config.zone,
-    clock: new SystemClock(),
+    lostClusters: config.lostCluster,
+    clock,
     firstRevision: parts.firstRevision ?? (() => 1),
     random: new SystemRandom(),
     discovery: discoveryOf(parts, signal),
     admit: (url, args) => requestAdmission(url, replica?.securityFor(url) ?? {}, args, signal),
-    restorer: restoreFrom === null ? null : new RestoreSource(restoreFrom, { ...parts, signal }),
+    restorer: mayRestore ? new RestoreSource({ ...parts, clock, openStore, signal }) : null,
     onWait: (reason) => openPorts().then(() => waiting.report(reason)),
   });
   try {
     // Other static members usually start at once, and clients would find a port without gRPC.
-    if (replica || restoreFrom !== null) await openPorts();
+    if (replica || mayRestore) await openPorts();
     return await joining.run(signal);
   } finally {
     await waiting.closePeerPort();

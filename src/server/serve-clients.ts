@@ -107,17 +107,19 @@ async function openServices(
 }
 
 function scheduledBackups(
-  { backups, backupKeyFile, name }: ServerConfig,
+  { backups, backupKeyFile, restoreFrom, name }: ServerConfig,
   member: Member,
   logger: Logger,
 ): ScheduledBackups | null {
   if (backups === null) return null;
-  return new ScheduledBackups(member, name, backups, {
+  const schedule = new ScheduledBackups(member, name, backups, {
     clock: new SystemClock(),
     wallClock: Date.now,
     logger,
     openStore: (signal) => openBackupStore(backups.directory, backupKeyFile, signal),
   });
+  member.reportBackups(() => schedule.status(restoreFrom));
+  return schedule;
 }
 
 /** The module is loaded only when it is used. */

@@ -162,6 +162,7 @@ export class FakeMember implements MemberApi {
     const chunks = [...this.backupChunks];
     return {
       revision: 1,
+      index: 1,
       nextChunk: async () => chunks.shift() ?? null,
       close: async () => void this.closedBackups++,
     };

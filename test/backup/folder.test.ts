@@ -4,19 +4,25 @@ import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
 import { withHash } from '../../src/backup/format/hash.js';
+import { formatBackupName, parseBackupName } from '../../src/backup/names.js';
 import { openBackupStore } from '../../src/backup/stores/location.js';
-import { formatBackupName, parseBackupName } from '../../src/backup/stores/store.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 
 const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
 const open = (path: string) => openBackupStore(path, null, new AbortController().signal);
 const content = () => withHash(Readable.from([Buffer.alloc(512)]));
 
-test('a name has the member, the time, the series and the revision', () => {
+test('a name has the member, the time, the timelines and the position, also one of 0.2.0', () => {
   const time = Date.UTC(2026, 0, 2, 12);
-  const parsed = { member: 'n-1', time, series: 'c00000000000000ab-h5d', revision: 42 };
+  const ids = { clusterId: 0xabn, timelineId: 0x5dn };
+  const parsed = { member: 'n-1', time, ...ids, after: [], index: 0, revision: 42 };
   assert.deepEqual(parseBackupName(NAME), parsed);
-  assert.equal(formatBackupName({ ...parsed, time: time + 999 }), NAME);
+  const child = { ...parsed, after: [0xa1n, 0xe2n], index: 7 };
+  const name = formatBackupName({ ...child, time: time + 999 });
+  assert.equal(name, NAME.replace('-r42', '-aa1-ae2-e7-r42'));
+  assert.deepEqual(parseBackupName(`s3://b/${name}.age`), child);
+  // The pattern of 0.2.0.
+  assert.match(name, /Z-c[0-9a-fh-]+-r\d+\.db$/);
   for (const other of [`${NAME}.part`, NAME.replace('0102', '1302'), 'backup.db']) {
     assert.equal(parseBackupName(other), null);
   }

@@ -1,41 +1,76 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { type Listing, NOTHING, offerOf } from '../../src/backup/restore/listing.js';
 import { chooseBeginning } from '../../src/backup/restore/offers.js';
 import type { RestoreOffer } from '../../src/rpc/generated/raftkv.join.js';
 
-const EMPTY: RestoreOffer = { backup: undefined, problem: '', isUnknown: false };
-const MISSING = { ...EMPTY, problem: 'it does not exist' };
-const UNREACHABLE = { ...EMPTY, problem: 'no answer', isUnknown: true };
+const MISSING = { ...NOTHING, problem: 'it does not exist' };
+const UNREACHABLE = { ...NOTHING, problem: 'no answer', isUnknown: true };
 
-function backup(time: number, series: string, revision: number, isNamed = false): RestoreOffer {
-  return { ...EMPTY, backup: { location: '', time, series, revision, isNamed } };
+/** Such as `h2-a1-r5`. The earlier one in the list has the later time. */
+function folder(...backups: string[]): Listing {
+  const nameOf = (backup: string, place: number) =>
+    backup.endsWith('.db') ? backup : `/b/n1-${2099 - place}0102T120000Z-c7-${backup}.db`;
+  return { ...NOTHING, locations: backups.map(nameOf) };
 }
 
-/** The place of the member that restores, `empty` or `wait`. */
+const file = (backup: string) => ({ ...folder(backup), isNamed: true });
+const offer = (...backups: string[]) => offerOf(folder(...backups));
+const short = (location: string) => location.replace(/.*-c7-(.*)\.db/, '$1');
+
+/** The place of the member that restores, its backup and those passed over; `empty` or `wait`. */
 function choice(...offers: (RestoreOffer | undefined)[]): string {
   const candidates = offers.map((restore, place) => ({ url: String(place), restore }));
   const beginning = chooseBeginning(candidates);
   assert.deepEqual(chooseBeginning(candidates.toReversed()), beginning);
-  return beginning.kind === 'restore' ? beginning.url : beginning.kind;
+  if (beginning.kind !== 'restore') return beginning.kind;
+  return [beginning.url, beginning.location, ...beginning.passedOver].map(short).join(' ');
 }
 
 test('a cluster begins empty only if no member has a backup or a problem', () => {
-  assert.equal(choice(EMPTY, undefined), 'empty');
-  assert.equal(choice(EMPTY, MISSING), 'wait');
-  assert.equal(choice(undefined, UNREACHABLE), 'wait');
+  assert.equal(choice(offer(), undefined), 'empty');
+  assert.equal(choice(offer(), offerOf(MISSING)), 'wait');
+  assert.equal(choice(undefined, offerOf(UNREACHABLE)), 'wait');
+  assert.equal(choice(offerOf(folder('h1-r1'), folder())), '0 h1-r1');
 });
 
-test('a store that does not answer delays the restore, a missing file does not', () => {
-  assert.equal(choice(UNREACHABLE, backup(1, 'a', 1)), 'wait');
-  assert.equal(choice(MISSING, undefined, backup(1, 'a', 1)), '2');
+test('a store that does not answer delays the restore, a missing folder does not', () => {
+  assert.equal(choice(offerOf(UNREACHABLE), offer('h1-r1')), 'wait');
+  assert.equal(choice(offerOf(MISSING), undefined, offer('h1-r1')), '2 h1-r1');
 });
 
-test('the latest series counts, and its highest revision, whatever the clocks say', () => {
-  assert.equal(choice(backup(1, 'old', 900), backup(3, 'new', 5), backup(2, 'new', 6)), '2');
-  assert.equal(choice(backup(1, 'a', 1), backup(1, 'a', 1)), '0');
+test('the last descendant counts, with its highest revision and index, not a time', () => {
+  assert.equal(choice(offer('h1-r900', 'h2-a1-r5'), offer('h1-r9', 'h2-a1-r6')), '1 h2-a1-r6');
+  assert.equal(choice(offer('h1-r9'), offer('h2-a1-r9'), offer('h3-a2-r1')), '2 h3-a2-r1');
+  assert.equal(choice(offer('h1-e8-r1', 'h1-e9-r1')), '0 h1-e9-r1');
+  assert.equal(choice(offer('h1-r1'), offer('h1-r1')), '0 h1-r1');
+});
+
+test('the members wait among unrelated timelines, forks, and other files', () => {
+  assert.equal(choice(offer('h1-r1'), offer('h2-r9')), 'wait');
+  assert.equal(choice(offer('h1-r1', 'h2-a1-r2', 'h3-a1-r3')), 'wait');
+  assert.equal(choice(offer('h1-a2-r3', 'h2-a1-r2')), 'wait');
+  assert.equal(choice(offer('h1-a2-r3', 'h2-a1-r2', 'h3-a1-a2-r4')), '0 h3-a1-a2-r4');
+  assert.equal(choice(offer('one.db', 'other.db')), 'wait');
+  assert.equal(choice(offer('one.db'), offer('one.db')), '0 one.db');
 });
 
 test('a named file comes before scheduled backups, and other files after them', () => {
-  assert.equal(choice(backup(9, 'a', 9), backup(1, 'a', 1, true)), '1');
-  assert.equal(choice(backup(9, '', 0), backup(1, 'a', 1)), '1');
+  const named = offerOf(folder('h2-r7'), file('h1-r1'));
+  assert.equal(choice(offer('h1-r9'), offerOf(UNREACHABLE), named), '2 h1-r1 h1-r9 h2-r7');
+  assert.equal(choice(offer('other.db'), offer('h1-r1')), '1 h1-r1 other.db');
+  assert.equal(choice(named, offerOf(NOTHING, file('other.db'))), 'wait');
+});
+
+test('no other backup takes the place of a named one that is missing or damaged', () => {
+  const { locations } = file('h1-r1');
+  assert.equal(choice(offer('h1-r9'), offerOf(folder('h1-r9'), MISSING)), 'wait');
+  assert.equal(
+    choice(offer('h1-r9'), offerOf(NOTHING, { ...file('h1-r1'), damaged: locations })),
+    'wait',
+  );
+});
+
+test('the offer of a member of 0.2.0 counts', () => {
+  assert.equal(choice(offer('h1-r1'), { ...offer('h1-r2'), locations: [] }), '1 h1-r2');
 });

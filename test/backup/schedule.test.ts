@@ -1,13 +1,8 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { formatBackupName, parseBackupName } from '../../src/backup/names.js';
 import { type BackupMember, ScheduledBackups } from '../../src/backup/schedule.js';
-import {
-  type BackupStore,
-  formatBackupName,
-  parseBackupName,
-  seriesOf,
-  UnverifiedBackupError,
-} from '../../src/backup/stores/store.js';
+import { type BackupStore, UnverifiedBackupError } from '../../src/backup/stores/store.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { ManualClock } from '../manual-clock.js';
 
@@ -22,6 +17,8 @@ class Members {
   readonly written: string[] = [];
   leader = 'a';
   revision = 1;
+  /** How far the wall clock of each member is ahead. */
+  readonly clockErrors = new Map<string, number>();
   hasMajority = true;
   hasCorruptAlarm = false;
   readonly auth = { isEnabled: false };
@@ -38,6 +35,8 @@ class Members {
     const member: BackupMember = {
       clusterId: 7n,
       timelineId: 9n,
+      pastTimelines: [],
+      revision: 1,
       get isLeader() {
         return isLeader();
       },
@@ -51,7 +50,12 @@ class Members {
         if (!this.hasMajority) throw new Error('no leader');
       },
       openBackup: async () => {
-        return { revision: this.revision, nextChunk: async () => null, close: async () => {} };
+        return {
+          revision: this.revision,
+          index: 1,
+          nextChunk: async () => null,
+          close: async () => {},
+        };
       },
     };
     const elapsedMs = () => this.clock.now() - this.#startMs;
@@ -72,7 +76,7 @@ class Members {
     const plan = { directory: '', intervalMs: 10 * MINUTE_MS, retention };
     const backups = new ScheduledBackups(member, name, plan, {
       clock: this.clock,
-      wallClock: () => NOON + elapsedMs(),
+      wallClock: () => NOON + elapsedMs() + (this.clockErrors.get(name) ?? 0),
       logger: silentLogger,
       openStore: async () => store,
     });
@@ -90,7 +94,10 @@ const nameOf = (minute: number, revision: number, timelineId = 9n) =>
   formatBackupName({
     member: 'old',
     time: NOON + minute * MINUTE_MS,
-    series: seriesOf(7n, timelineId),
+    clusterId: 7n,
+    timelineId,
+    after: [],
+    index: 1,
     revision,
   });
 
@@ -144,6 +151,30 @@ test('a backup from the future neither stops nor hurries the schedule', async (t
   assert.deepEqual([...members.shared].map(parseBackupName)[0]?.time, NOON + 10 * MINUTE_MS);
 });
 
+test('wall clocks that differ or jump do not change the schedule', async (t) => {
+  const members = new Members(t);
+  const [a, b] = [members.start('a'), members.start('b')];
+  members.clockErrors.set('b', 1e10);
+  await members.pass(15);
+  members.clockErrors.set('a', -1e10);
+  await members.pass(20);
+  assert.deepEqual(members.written, ['a@0', 'a@10', 'a@20', 'a@30']);
+  assert.equal(a.status(null).ageSeconds, 300);
+  assert.ok(Math.abs(b.status(null).ageSeconds - 300) <= 60);
+});
+
+test('a member that starts knows the age of the last backup, and soon the error', async (t) => {
+  const members = new Members(t);
+  members.shared.add(nameOf(-30, 1));
+  const a = members.start('a', { isBroken: true });
+  await members.pass(0.5);
+  const failing = { ageSeconds: 1_830, error: 'no permission', errorAgeSeconds: 30, warning: '' };
+  assert.deepEqual(a.status(null), { ...failing, isFailing: true });
+  members.start('b');
+  await members.pass(2);
+  assert.equal(a.status(null).isFailing, false);
+});
+
 test('pruning keeps higher revisions, other timelines and other files', async (t) => {
   const members = new Members(t);
   const others = [nameOf(-99, 1, 8n), nameOf(-99, 1, 0n), `${nameOf(-99, 1)}.gz`, 'backup.db'];
@@ -157,7 +188,7 @@ test('pruning keeps higher revisions, other timelines and other files', async (t
   members.start('a', { retention: 2 });
   await members.pass(5);
   assert.deepEqual(await after(1, 2, 3), [100, 200, 300, 2, 3]);
-  assert.deepEqual(await after(250), [300, 3, 250]);
+  assert.deepEqual(await after(250), [200, 300, 250]);
   assert.deepEqual(await after(301, 301), [301, 301]);
   for (const name of others) assert.ok(members.shared.has(name), name);
 });

@@ -9,6 +9,7 @@ import { gunzipSync } from 'node:zlib';
 import { generateIdentity } from 'age-encryption';
 import { RestoreSource } from '../../src/backup/restore/source.js';
 import { openBackupStore } from '../../src/backup/stores/location.js';
+import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { command } from '../cli/in-process.js';
@@ -33,16 +34,18 @@ async function keyFileOf(t: TestContext, ...keys: string[]): Promise<string> {
 }
 
 /** One try of `--restore-from`. Returns `restored`, the next backup, or why the member waits. */
-async function restore(t: TestContext, location: string, backupKeyFile: string | null = null) {
-  const config = { dataDir: await temporaryDirectory(t), walDir: null, backupKeyFile };
+async function restore(t: TestContext, restoreFrom: string, keyFile: string | null = null) {
+  const config = { dataDir: await temporaryDirectory(t), walDir: null, backups: null, restoreFrom };
   const directory = await openDataDirectory(config.dataDir);
   try {
     const parts = { config, disk: directory.disk, logger: silentLogger, signal };
-    const source = new RestoreSource(location, parts);
+    const openStore = (location: string) => openBackupStore(location, keyFile, signal);
+    const source = new RestoreSource({ ...parts, clock: new SystemClock(), openStore });
     await source.refresh();
+    const choice = { location: source.offer.backup?.location ?? '', passedOver: [], unread: [] };
     const members = [{ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false }];
-    if (await source.restore({ memberId: 1n, clusterId: 7n, members })) return 'restored';
-    return source.offer.backup?.location ?? source.offer.problem;
+    if (await source.restore({ memberId: 1n, clusterId: 7n, members }, choice)) return 'restored';
+    return source.offer.problem || (source.offer.backup?.location ?? '');
   } finally {
     await directory.close();
   }
@@ -127,7 +130,7 @@ for (const kind of ['folder', 'bucket']) {
     await write(location, null, OLD);
     assert.match(
       await snapshot('list', location),
-      /^\S+r41\.db, 2026-01-02T12:00:00Z, 41, .*B\n\S+r42\.db\.age, 2026-01-02T13:00:00Z, 42, /,
+      /^\S+r41\.db, 2026-01-02T12:00:00Z, 41, .*B, ab\n\S+r42\.db\.age, 2026-01-02T13:00:00Z, 42, /,
     );
     const [, newest = '', status] =
       /^verifying (\S+r42\.db\.age)\n(\w+, \d+, \d+), /.exec(await snapshot('status', location)) ??

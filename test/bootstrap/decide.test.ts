@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
 import { decide } from '../../src/bootstrap/decide.js';
 import type { Knowledge, Policy } from '../../src/bootstrap/decision.js';
 import { type Answer, NO_ANSWER } from '../../src/bootstrap/survey.js';
@@ -20,8 +21,7 @@ const STATIC: Policy = {
   clusterId: 7n,
 };
 const SELF_MANAGED = { kind: 'selfManaged', voters: 3, allowsBootstrap: true } as const;
-const backup = { location: 'backup.db', time: 0, series: '', revision: 0, isNamed: true };
-const OFFER = { backup, problem: '', isUnknown: false };
+const OFFER = offerOf({ ...NOTHING, locations: ['backup.db'] });
 
 function member(url: string, fields: Partial<ClusterDescription> | object = {}): Answer {
   const cluster = { clusterId: 7n, commandVersion: FIRST_COMMAND_VERSION, members: LISTED };

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { JoiningMember, type NewIdentity } from '../../src/bootstrap/joining-member.js';
 import { NO_ANSWER, survey } from '../../src/bootstrap/survey.js';
@@ -21,6 +22,8 @@ class Replicas {
   readonly restorers = new Map<string, Restorer>();
   /** The file of each replica that has seen a cluster. */
   readonly files = new Map<string, Buffer>();
+  /** The option of the replicas that start from now on. */
+  lostClusters: string[] = [];
   readonly #reasons = new Map<string, string>();
   readonly silent = new Set<string>();
   /** A replica that has its identity is silent from then on, as if it had crashed. */
@@ -33,12 +36,12 @@ class Replicas {
       const joining = new JoiningMember({
         peerURLs: [url],
         policy: { kind: 'selfManaged', voters: 3, allowsBootstrap },
+        lostClusters: this.lostClusters,
         clock: this.clock,
         firstRevision: () => 1_700_000_000_000_000,
         random: this.#random,
         logger: silentLogger,
         disk: {
-          path: 'data',
           readFile: async () => this.files.get(url) ?? null,
           writeFile: async (_name, content) => void this.files.set(url, content),
         },
@@ -181,7 +184,7 @@ test('a replica joins neither of two clusters, also if only their timelines diff
   for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
 });
 
-test('replicas that have seen a cluster bootstrap none until their files are deleted', async () => {
+test('replicas that have seen a cluster bootstrap none until one is told that it is lost', async () => {
   const replicas = new Replicas();
   const timeline = { id: 70n, origin: 0n, isOpen: false };
   const cluster = ClusterDescription.decode(ClusterDescription.encode({ clusterId: 7n, timeline }));
@@ -191,13 +194,14 @@ test('replicas that have seen a cluster bootstrap none until their files are del
 
   replicas.members.clear();
   for (const url of 'ab') replicas.views.set(url, 'abcde');
+  replicas.lostClusters = ['8'];
   replicas.start('cde', 'abcde');
   await replicas.clock.run(3_000);
-  assert.match(replicas.reasonOf('a'), /has seen cluster 7, .* delete data\/seen-cluster/);
-  replicas.files.delete('a');
-  await replicas.clock.run(3_000);
+  assert.match(replicas.reasonOf('a'), /has seen cluster 7, .* with --lost-cluster 7 /);
   assert.equal(replicas.started, '');
-  replicas.files.delete('b');
+  replicas.lostClusters = ['7'];
+  replicas.start('f', 'abcdef');
+  for (const url of 'abcde') replicas.views.set(url, 'abcdef');
   await replicas.clock.run(3_000);
   assert.equal(replicas.started, 'abc');
 });
@@ -222,18 +226,16 @@ test('a new bootstrapper at the address of a crashed one gets other ids', async 
 test('the replica with the newest intact backup bootstraps the cluster, and no other', async () => {
   const replicas = new Replicas();
   const attempts: string[] = [];
-  const offerOf = (revision: number) => {
-    const backup = { location: `r${revision}`, time: 0, series: 's', revision, isNamed: false };
-    return { backup, problem: '', isUnknown: false };
-  };
+  const offerAt = (revision: number) =>
+    offerOf({ ...NOTHING, locations: [`n1-20260102T120000Z-c7-r${revision}.db`] });
   for (const [url, newest] of Object.entries({ b: 5, c: 6 })) {
     const restorer = {
-      offer: offerOf(newest),
+      offer: offerAt(newest),
       refresh: async () => undefined,
       restore: async () => {
-        const { revision } = restorer.offer.backup;
+        const revision = restorer.offer.backup?.revision;
         attempts.push(`${url}${revision}`);
-        if (revision === 6) restorer.offer = offerOf(4);
+        if (revision === 6) restorer.offer = offerAt(4);
         return revision !== 6;
       },
     };

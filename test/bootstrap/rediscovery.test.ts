@@ -147,6 +147,7 @@ async function secondClusterAfterRepair(other: Replica): Promise<string[]> {
     incarnations: { timeline: { ...TIMELINE, id: 8n, ancestors: [TIMELINE.id] }, own: OWN },
     removedIds: new Set(),
     peersAndSelf: () => [],
+    reportDiscoveryGaps: () => undefined,
     reportSecondCluster: (url: string) => reports.push(url),
   };
   const running = runSecondClusterCheck({

@@ -298,7 +298,13 @@ test(
         async () => (await metric(name)) >= count,
       );
     writeFileSync(folder, 'a file in place of the folder');
-    member.start(['--backup-dir', folder, '--backup-interval=1s', '--backup-retention=2']);
+    member.start([
+      '--backup-dir',
+      folder,
+      '--restore-from=none',
+      '--backup-interval=1s',
+      '--backup-retention=2',
+    ]);
     await cluster.ready();
     await untilCounted('s_failed_total', 1);
     await member.logs(/backup failed, retrying later/);
@@ -311,7 +317,7 @@ test(
 
     const files = readdirSync(folder).sort();
     assert.equal(files.length, 2, files.join());
-    assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-c[0-9a-f]+-h[0-9a-f]+-r\d+\.db$/);
+    assert.match(files[1] as string, /^m1-\d{8}T\d{6}Z-c[0-9a-f]+-h[0-9a-f]+-e\d+-r\d+\.db$/);
     const restored = await restore(t, 'raftkv', join(folder, files[1] as string), 1);
     assert.equal((await contentOf(first(restored))).length, writers.acknowledged.size);
 
@@ -335,7 +341,13 @@ test(
     t.after(() => cluster.destroy());
     const member = first(cluster);
     const folder = join(cluster.directory, 'backups');
-    const schedule = ['--backup-dir', folder, '--backup-interval=1s', '--backup-retention=1'];
+    const schedule = [
+      '--backup-dir',
+      folder,
+      '--backup-interval=1s',
+      '--backup-retention=1',
+      '--restore-from=none',
+    ];
     const backups = () =>
       (existsSync(folder) ? readdirSync(folder) : []).filter((name) => name.endsWith('.db'));
     member.start(schedule);

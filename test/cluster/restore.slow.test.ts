@@ -7,6 +7,7 @@ import {
   mkdirSync,
   readdirSync,
   readFileSync,
+  renameSync,
   rmSync,
   statSync,
   writeFileSync,
@@ -22,7 +23,7 @@ const options = { timeout: TEST_TIMEOUT_MS };
 
 scenario('a cluster that loses all disks returns from its folder', [], async (replicas) => {
   const folder = join(replicas.directory, 'backups');
-  const flags = [`--backup-dir=${folder}`, '--backup-interval=1s', `--restore-from=${folder}`];
+  const flags = [`--backup-dir=${folder}`, '--backup-interval=1s'];
   const all = (await replicas.create(3)) as Three;
   const [first, second] = all;
   const ready = () => Promise.all(all.map((replica) => replica.ready()));
@@ -68,7 +69,7 @@ async function prepared(t: TestContext, members: number): Promise<Cluster> {
   return cluster;
 }
 
-test('members of a fixed cluster all get the newest backup of any of them', options, async (t) => {
+test('members of a fixed cluster all get the backup that one of them names', options, async (t) => {
   const origin = await prepared(t, 1);
   const lone = origin.member('m1');
   const [older, newer] = [join(origin.directory, 'older.db'), join(origin.directory, 'newer.db')];
@@ -101,7 +102,10 @@ test('members of a fixed cluster all get the newest backup of any of them', opti
   const [m1, m2, m3] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
   mkdirSync(m2.dataDir);
   chmodSync(m2.dataDir, 0o755);
-  m1.start([`--restore-from=${older}`, '--initial-cluster-state=existing']);
+  const folder = join(origin.directory, 'backups');
+  mkdirSync(folder);
+  renameSync(older, join(folder, 'older.db'));
+  m1.start([`--restore-from=${folder}`, '--initial-cluster-state=existing']);
   // This one is killed when it has written all data, just before it would record that.
   const killer = join(cluster.directory, 'killer.cjs');
   writeFileSync(

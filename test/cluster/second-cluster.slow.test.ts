@@ -1,7 +1,7 @@
 // Ways in which replicas could end up as two clusters, or take the place of running members.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
-import { cpSync, existsSync, rmSync } from 'node:fs';
+import { cpSync, existsSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
@@ -54,10 +54,9 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   for (const replica of empty) replicas.start(replica);
   for (const replica of empty) await reasonOf(replica, /has seen cluster/);
   assert.equal((await empty[0].probe('/livez')).status, 200);
-  const fileOf = ({ dataDir }: Replica) => join(dataDir, 'seen-cluster');
   const waiting = await command('status', empty);
   assert.equal(waiting.code, 5);
-  assert.ok(waiting.stderr.includes(`delete ${fileOf(empty[2])} to allow`), waiting.stderr);
+  const [, lost] = /with --lost-cluster (\w+) /.exec(waiting.stderr) ?? assert.fail(waiting.stderr);
   const { stdout } = await command(
     'doctor',
     [empty[0]],
@@ -67,7 +66,8 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   assert.doesNotMatch(stdout, /^error +port/m);
 
   // The operator is wrong: the old members return.
-  for (const replica of empty) rmSync(fileOf(replica));
+  await empty[1].kill();
+  replicas.start(empty[1], [`--lost-cluster=${lost}`]);
   await Promise.all(empty.map((replica) => replica.ready()));
   replicas.all = [...old, ...empty];
   await replicas.run(old);
@@ -89,6 +89,30 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
     return (errors as string[]).length === 0 && probes.every(({ status }) => status === 200);
   });
 });
+
+const SHORT_TIMEOUTS = ['--election-timeout=200', '--heartbeat-interval=20'];
+
+scenario(
+  'a replaced machine that stays in --join is reported',
+  SHORT_TIMEOUTS,
+  async (replicas) => {
+    const [first] = (await replicas.create(1)) as [Replica];
+    replicas.start(first, ['--voters=1']);
+    await first.ready();
+    // Only the second replica, a learner, has the address that nobody uses.
+    const [second, gone] = (await replicas.create(2)) as Three;
+    replicas.start(second, ['--voters=1']);
+    await second.ready();
+    const found = `would not return, because of --join at r2: no answer from ${gone.peerUrl}`;
+    await until('status says so', async () =>
+      (await command('status', [first])).stdout.includes(found),
+    );
+    assert.match(
+      (await command('doctor', [first])).stdout,
+      RegExp(`^warning +discovery .*${found}`, 'm'),
+    );
+  },
+);
 
 scenario('copies of all machines displace no running member', [], async (replicas, t) => {
   const originals = await replicas.add(3);

@@ -120,7 +120,7 @@ const resolved: readonly (readonly [
   ['--backup-retention=3 --backup-dir=/b', ({ backups }) => backups?.retention, 3],
   ['--backup-dir=s3://b/p', ({ backups }) => backups?.directory, 's3://b/p/'],
   ['--restore-from=s3://b/p', ({ restoreFrom }) => restoreFrom, 's3://b/p'],
-  ['--restore-from=s3://b/p --backup-dir=s3://b/p', ({ restoreFrom }) => restoreFrom, 's3://b/p/'],
+  ['--restore-from=s3://b/p --backup-dir=s3://b/q', ({ restoreFrom }) => restoreFrom, 's3://b/p'],
   ['--grpc-keepalive-interval=0s', (config) => config.grpcKeepaliveIntervalMs, Infinity],
   ['--grpc-keepalive-timeout=0', (config) => config.grpcKeepaliveTimeoutMs, Infinity],
   ['--watch-progress-notify-interval=1ms', (config) => config.watchProgressNotifyIntervalMs, 100],

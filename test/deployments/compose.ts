@@ -29,7 +29,7 @@ writeFileSync(override, `services:${services.join('')}\n`);
 
 // As in docs/how-to/compose.md.
 const settings = join(folder, '.env');
-writeFileSync(settings, 'BACKUP_DIR=/backups\nRESTORE_FROM=/backups\nBACKUP_INTERVAL=5s\n');
+writeFileSync(settings, 'BACKUP_DIR=/backups\nBACKUP_INTERVAL=5s\n');
 
 /** @param more further Compose files */
 function compose(line: string, more: readonly string[] = []): Promise<string> {

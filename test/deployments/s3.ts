@@ -56,7 +56,7 @@ after(async () => {
 function flagsOf(prefix: string): string[] {
   const url = `s3://bucket/${prefix}/`;
   const schedule = ['--backup-interval=3s', '--backup-retention=3'];
-  return [`--backup-dir=${url}`, `--restore-from=${url}`, ...schedule];
+  return [`--backup-dir=${url}`, ...schedule];
 }
 
 /** The server keeps each object in a file. */

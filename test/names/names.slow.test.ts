@@ -178,6 +178,7 @@ scenario(
     dns.silent.add('store').add('collector');
     const flags = [
       '--backup-dir=s3://backups',
+      '--restore-from=none',
       '--enable-distributed-tracing',
       '--distributed-tracing-address=collector:4317',
       '--distributed-tracing-sampling-rate=1000000',

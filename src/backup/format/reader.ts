@@ -1,3 +1,4 @@
+import { ConfigError } from '../../config/errors.js';
 import {
   AuthSettings,
   bytewise,
@@ -9,9 +10,23 @@ import {
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import { checkpointOf, encodeLeaseKey, encodeLeaseRecord, NO_LEASE } from '../../kv/lease-table.js';
+import { KEY_BYTES } from '../../kv/key-index.js';
+import {
+  ATTACHED_KEY_BYTES,
+  checkpointOf,
+  encodeLeaseKey,
+  encodeLeaseRecord,
+  LEASE_MEMORY_BYTES,
+  NO_LEASE,
+} from '../../kv/lease-table.js';
 import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
-import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
+import {
+  BOXED_REVISION,
+  BOXED_REVISIONS_BYTES,
+  FIRST_REVISION,
+  NEVER_COMPACTED,
+  OLDER_CHANGE_BYTES,
+} from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
 import { chunkWrites, decodeChunk } from '../../kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
@@ -60,6 +75,12 @@ const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
  * for it.
  */
 export const FIRST_ENTRY = { index: 1, term: 1 };
+
+/**
+ * A backup may need this many times the memory that keys may have. A member raises NOSPACE only
+ * above that limit, and its backups must fit into a member with the same heap.
+ */
+const MEMORY_TOLERANCE = 1.5;
 
 export interface BackupReading {
   /** Accepts a file without the SHA-256 at its end, or with a wrong one. */
@@ -157,6 +178,44 @@ export class EtcdBackup {
       }
     }
     return { hash: this.#file.hash(), revision: this.revision, totalKey: keys.size };
+  }
+
+  /**
+   * Counts the content. Call it before a restore: a member whose heap is too small would abort.
+   *
+   * @param maxMemoryBytes see MemberOptions
+   * @throws ConfigError if the keys need too much memory
+   */
+  census(maxMemoryBytes: number) {
+    const isLive = new StringMap<boolean>();
+    let keys = 0;
+    let memoryBytes = LEASE_MEMORY_BYTES * this.#count('lease');
+    for (const page of this.#file.pages('key')) {
+      for (const { kv } of changesOf(page)) {
+        const wasLive = isLive.get(kv.key);
+        isLive.set(kv.key, kv.version > 0);
+        keys += Number(kv.version > 0) - Number(wasLive === true);
+        memoryBytes += wasLive === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
+      }
+      if (memoryBytes <= MEMORY_TOLERANCE * maxMemoryBytes) continue;
+      throw new ConfigError(
+        `the backup does not fit into the heap: its first ${isLive.size} keys need more than the ` +
+          `${Math.round(maxMemoryBytes / 2 ** 20)} MiB that keys may have. Nothing was restored. ` +
+          'Give each member as much memory as those that wrote it, and raise ' +
+          '--max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
+      );
+    }
+    return { keys, users: this.#count('authUsers'), isAuthEnabled: this.#isAuthEnabled() };
+  }
+
+  #count(bucket: string): number {
+    let count = 0;
+    for (const page of this.#file.pages(bucket)) count += page.length;
+    return count;
+  }
+
+  #isAuthEnabled(): boolean {
+    return this.#value('auth', 'authEnabled')?.[0] === 1;
   }
 
   /** The state of a store with all of writes(). Call it after them. */
@@ -282,7 +341,7 @@ export class EtcdBackup {
 
   /** Call it after the users. */
   #settings(): KvWrite {
-    const isEnabled = this.#value('auth', 'authEnabled')?.[0] === 1;
+    const isEnabled = this.#isAuthEnabled();
     const revision = this.#value('auth', 'authRevision');
     const settings = {
       isEnabled,
@@ -322,6 +381,12 @@ export class EtcdBackup {
     );
     return { table: 'auth', key: roleKey(name), value: Role.encode({ name, permissions }) };
   }
+}
+
+/** As `Mvcc.memoryBytes` estimates it. */
+function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number {
+  const boxedBytes = modRevision < BOXED_REVISION ? 0 : BOXED_REVISIONS_BYTES;
+  return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
 }
 
 /** Other bytes would be replaced, so that two names could become the same. */

@@ -18,6 +18,8 @@ export { databaseBytesOf } from './bbolt.js';
  */
 export interface Backup {
   readonly revision: number;
+  /** Of the last entry that it contains. */
+  readonly index: number;
   /**
    * The next chunk; null after the last. Rejects when the disk fails, the member stops or it
    * installs a snapshot.

@@ -18,6 +18,7 @@ import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../../storage/m
 import { CHECKPOINT_FILE } from '../../storage/raft-store.js';
 import { type BackupReading, MAX_BUMPED_REVISION, withBackup } from '../format/reader.js';
 import { restoreMember, type RestoreOptions } from './new-member.js';
+import { restoredFrom } from './offers.js';
 
 export { inspectBackup, verifyBackup } from '../format/reader.js';
 
@@ -84,6 +85,7 @@ function newMemberOf(restore: Restore): RestoreOptions {
     clusterId: cluster.clusterId,
     bumpRevision,
     members: initialMemberRecords(cluster.members),
+    restoredFrom: restoredFrom(restore.backup),
     isManual: true,
     onProgress,
   };

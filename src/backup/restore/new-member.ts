@@ -8,6 +8,8 @@ import { type EtcdBackup, FIRST_ENTRY } from '../format/reader.js';
 
 /** Each write is synced, so it should not be small. */
 const BATCH_BYTES = 4 * 1024 * 1024;
+/** They are part of the state, which is written with each batch of changes. */
+const MAX_RESTORED_FROM = 8;
 
 /** A member, and the cluster that it is restored in or has joined. */
 export interface ClusterMember {
@@ -24,6 +26,8 @@ export interface RestoreOptions extends ClusterMember {
    * same revisions. See `raftkv snapshot restore --bump-revision`.
    */
   readonly bumpRevision: number;
+  /** See TimelineRecord. */
+  readonly restoredFrom?: readonly bigint[];
   /** After a crash, the directory refuses a start. Otherwise it then counts as empty. */
   readonly isManual?: boolean;
   /** Called now and then with the bytes written so far. If it throws, the restore fails. */
@@ -55,7 +59,7 @@ export async function restoreMember(
 async function fill(
   kv: KvStore,
   backup: EtcdBackup,
-  { members, bumpRevision, onProgress }: RestoreOptions,
+  { members, bumpRevision, restoredFrom = [], onProgress }: RestoreOptions,
 ): Promise<void> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;
@@ -80,7 +84,9 @@ async function fill(
   const restored = bumped(backup.state(), bumpRevision);
   // The same for all members that are restored with the same data.
   const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
-  await kv.write([...batch, ...records, stateWrite({ ...restored, timelineOrigin })]);
+  const timelineRestoredFrom = restoredFrom.slice(0, MAX_RESTORED_FROM);
+  const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom });
+  await kv.write([...batch, ...records, state]);
 }
 
 /** The member removes the compacted revisions from the disk after its start. */

@@ -1,68 +1,121 @@
-import type {
-  RestoreOffer,
-  RestoreOffer_Backup as OfferedBackup,
-} from '../../rpc/generated/raftkv.join.js';
+import { groupBy } from '../../lib/group-by.js';
+import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
+import { fileNameOf, lastBackups, parseBackupName, scheduledAmong } from '../names.js';
 import type { ClusterMember } from './new-member.js';
 
 /*
- * Members without data may see different backups, or none. So each member reports the newest
- * backup in its `--restore-from`. Only the member with the newest one restores it, and the others
- * receive the data from that member (docs/decisions/0027).
+ * Members without data may see different backups, or none. So each member reports those that it
+ * could restore. Only a member with the chosen one restores it, and the others receive the data
+ * from that member (docs/decisions/0027 and 0040).
  */
 
-/** The `--restore-from` of a member without data. */
+/** A message names at most this many backups. */
+const MAX_LISTED = 10;
+/** The rank of an offer whose `--restore-from` is a file. */
+const NAMED = 2;
+
+/** The `--backup-dir` and `--restore-from` of a member without data. */
 export interface Restorer {
   readonly offer: RestoreOffer;
   /** Updates `offer`, unless that was done a moment ago. Rejects only if the start is cancelled. */
   refresh(): Promise<void>;
   /**
-   * Creates the data of the member from the offered backup. Resolves to false if that cannot be
+   * Creates the data of the member from an offered backup. Resolves to false if that cannot be
    * read; `offer` has then changed. Until it resolves to true, the member counts as without data.
    */
-  restore(cluster: ClusterMember): Promise<boolean>;
+  restore(cluster: ClusterMember, choice: Choice): Promise<boolean>;
 }
 
 export interface Candidate {
   readonly url: string;
-  /** Undefined without `--restore-from`. */
+  /** Undefined without backups, and with `--restore-from none`. */
   readonly restore: RestoreOffer | undefined;
+}
+
+export interface Choice {
+  readonly location: string;
+  /** The backups that may have newer data: damaged ones, and those that a person has not chosen. */
+  readonly passedOver: readonly string[];
+  /** Why some places, which may have newer backups too, could not be read. */
+  readonly unread: readonly string[];
 }
 
 export type Beginning =
   | { readonly kind: 'empty' }
-  | { readonly kind: 'restore'; readonly url: string; readonly backup: OfferedBackup }
+  | ({ readonly kind: 'restore'; readonly url: string } & Choice)
   | { readonly kind: 'wait'; readonly reason: string };
 
 /** How a cluster of these members begins. Their order does not matter. */
 export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
-  const sorted = candidates.toSorted((a, b) => (a.url < b.url ? -1 : 1));
-  const offered = sorted.flatMap(({ url, restore }) =>
-    restore?.backup ? [{ ...restore.backup, url }] : [],
-  );
-  const newest = newestOf(offered);
-  // A source that cannot be read may have a newer backup. A file that is missing does not.
-  const obstacles = sorted.filter(
-    ({ restore }) => restore?.problem && (restore.isUnknown || newest === undefined),
+  const all = candidates
+    .toSorted((a, b) => (a.url < b.url ? -1 : 1))
+    .flatMap(({ url, restore }) => (restore ? { ...restore, url } : []));
+  const highestRank = Math.max(...all.map(rankOf));
+  const offers = all.filter((offer) => rankOf(offer) === highestRank);
+  const offered = offers.flatMap(locationsOf);
+  const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
+  // A source that cannot be read may have a newer backup. A path that is missing does not.
+  const obstacles = offers.filter(
+    ({ problem, isUnknown }) => problem && (isUnknown || newest.length === 0),
   );
   if (obstacles.length > 0) {
-    const reasons = obstacles.map(
-      ({ url, restore }) => `${url} cannot restore: ${restore?.problem}`,
-    );
+    const reasons = obstacles.map(({ url, problem }) => `${url} cannot restore: ${problem}`);
     return { kind: 'wait', reason: reasons.join('; ') };
   }
-  return newest ? { kind: 'restore', url: newest.url, backup: newest } : { kind: 'empty' };
+  const [location] = newest;
+  if (location === undefined) return { kind: 'empty' };
+  const urlOf = (one: string) => offers.find((offer) => locationsOf(offer).includes(one))?.url;
+  if (newest.length > 1) {
+    const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${urlOf(one)})`);
+    const reason =
+      `cannot tell which of ${newest.length} backups has the data that count: ` +
+      `${listed.join(', ')}. Choose one, and restart the member that has it with ` +
+      '--restore-from and its path. No other member may name another one';
+    return { kind: 'wait', reason };
+  }
+  const known = all.flatMap((offer) => [...locationsOf(offer), ...offer.excluded]);
+  const passedOver = [...new Set([...newestAmong(known), ...filesAmong(known)])].filter(
+    (other) => fileNameOf(other) !== fileNameOf(location),
+  );
+  const unread = all.filter(({ problem }) => problem).map((one) => `${one.url}: ${one.problem}`);
+  return { kind: 'restore', url: urlOf(location) ?? '', location, passedOver, unread };
+}
+
+/** A file that a person has named comes first, then a folder or a path that is missing. */
+function rankOf({ backup, isChosen }: RestoreOffer): number {
+  return backup?.isNamed ? NAMED : Number(isChosen);
+}
+
+/** A member of 0.2.0 offers only one. */
+function locationsOf({ backup, locations }: RestoreOffer): readonly string[] {
+  return backup && locations.length === 0 ? [backup.location] : locations;
 }
 
 /**
- * A file that the operator has named comes first, then scheduled backups, then other files, whose
- * times may be those of a copy. The time selects the series, and within it the revision decides,
- * which does not depend on clocks. Among equals, the first one wins.
+ * The backups that may have the newest data. Other files count only without scheduled backups, and
+ * nothing orders them.
  */
-export function newestOf<T extends OfferedBackup>(backups: readonly T[]): T | undefined {
-  const rankOf = ({ isNamed, series }: T): number => (isNamed ? 2 : Number(series !== ''));
-  const [latest] = backups.toSorted((a, b) => rankOf(b) - rankOf(a) || b.time - a.time);
-  if (latest === undefined) return undefined;
-  return backups
-    .filter((backup) => rankOf(backup) === rankOf(latest) && backup.series === latest.series)
-    .sort((a, b) => b.revision - a.revision || b.time - a.time)[0];
+export function newestAmong(locations: readonly string[]): string[] {
+  const last = lastBackups(scheduledAmong(locations.map((name) => ({ name }))));
+  return last.length > 0 ? last.map(({ name }) => name) : filesAmong(locations);
+}
+
+/** Those that are no scheduled backups. */
+function filesAmong(locations: readonly string[]): string[] {
+  return eachNameOnce(locations.filter((location) => parseBackupName(location) === null));
+}
+
+/** Files with the same name count as copies. */
+function eachNameOnce(locations: readonly string[]): string[] {
+  return [...groupBy(locations, fileNameOf).values()].flatMap((copies) => copies.slice(0, 1));
+}
+
+/** The timelines that a cluster follows after this restore, its parent first. */
+export function restoredFrom(location: string, passedOver: readonly string[] = []): bigint[] {
+  const names = [location, ...passedOver].flatMap((one) => parseBackupName(one) ?? []);
+  const ids = [
+    ...names.map(({ timelineId }) => timelineId),
+    ...names.flatMap(({ after }) => after),
+  ];
+  return [...new Set(ids)];
 }

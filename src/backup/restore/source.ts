@@ -1,43 +1,41 @@
 import { access, constants, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { type Directories, directoriesOf, restrictToOwner } from '../../config/directories.js';
+import { directoriesOf, restrictToOwner } from '../../config/directories.js';
+import { heapLimits } from '../../config/heap.js';
+import type { ServerConfig } from '../../config/server-config.js';
 import { parseS3Url } from '../../config/urls.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
+import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { PARTIAL } from '../../lib/files.js';
 import type { Logger } from '../../lib/logger.js';
-import type { RestoreOffer, RestoreOffer_Backup } from '../../rpc/generated/raftkv.join.js';
 import type { Disk } from '../../storage/disk.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
 import { withBackup } from '../format/reader.js';
-import { openBackupStore, splitLocation } from '../stores/location.js';
-import {
-  type BackupStore,
-  isBackupName,
-  parseBackupName,
-  type StoredFile,
-} from '../stores/store.js';
+import { isBackupName, parseBackupName } from '../names.js';
+import { splitLocation } from '../stores/location.js';
+import type { BackupStore, StoredFile } from '../stores/store.js';
+import { type Listing, NOTHING, offerOf } from './listing.js';
 import { type ClusterMember, restoreMember } from './new-member.js';
-import { newestOf, type Restorer } from './offers.js';
+import { type Choice, restoredFrom, type Restorer } from './offers.js';
 
 /** In the data directory: the copy of a backup that is encrypted or in a bucket. */
 const DOWNLOAD = `restore.db${PARTIAL}`;
-/** The source is listed again after this time. */
+/** The backups are listed again after this time. */
 const REFRESH_MS = 3_000;
 
-export interface Found extends RestoreOffer_Backup {
+interface Found extends StoredFile {
   readonly store: BackupStore;
-  readonly name: string;
-  readonly sizeBytes: number;
-  /** Changes when the file is replaced. */
-  readonly version: string;
+  readonly location: string;
 }
 
 export interface RestoreSourceParts {
-  readonly config: Directories & { readonly backupKeyFile: string | null };
+  readonly config: Pick<ServerConfig, 'dataDir' | 'walDir' | 'backups' | 'restoreFrom'>;
   /** Without data. */
   readonly disk: Disk;
+  readonly clock: Clock;
   readonly logger: Logger;
+  readonly openStore: (location: string) => Promise<BackupStore>;
   /** Cancels the start. */
   readonly signal: AbortSignal;
 }
@@ -47,51 +45,43 @@ export function removeDownload(dataDir: string): Promise<void> {
   return rm(join(dataDir, DOWNLOAD), { force: true });
 }
 
-/**
- * The file, folder or bucket of `--restore-from`.
- *
- * Invariant: `offer` has neither a backup nor a problem only after a folder or bucket was listed,
- * and had no backup at all. Only then may the cluster begin empty.
- */
+/** The backups in `--backup-dir`, and the file, folder or bucket of `--restore-from`. */
 export class RestoreSource implements Restorer {
-  offer = unknown('it has not read its backups yet');
-  #offered: Found | undefined;
-  #refreshAt = 0;
+  offer;
+  #found: Found[] = [];
+  #refreshAt = -Infinity;
   /** The versions of the files that were rejected. */
   readonly #damaged = new Set<string>();
 
-  constructor(
-    private readonly location: string,
-    private readonly parts: RestoreSourceParts,
-  ) {}
-
-  async refresh(): Promise<void> {
-    if (performance.now() < this.#refreshAt) return;
-    try {
-      const found = await this.#list();
-      if (typeof found === 'string') this.#setOffer(undefined, found);
-      else this.#offerNewest(found);
-    } catch (thrown) {
-      this.#onUnreadable(thrown);
-    }
-    this.#refreshAt = performance.now() + REFRESH_MS;
+  constructor(private readonly parts: RestoreSourceParts) {
+    const unread = unknown('it has not read its backups yet');
+    this.offer = offerOf(unread, parts.config.restoreFrom === null ? NOTHING : unread);
   }
 
-  async restore(cluster: ClusterMember): Promise<boolean> {
+  async refresh(): Promise<void> {
+    if (this.parts.clock.now() < this.#refreshAt) return;
+    const { backups, restoreFrom } = this.parts.config;
+    this.#found = [];
+    const scheduled = await this.#list(backups?.directory ?? null, true);
+    this.offer = offerOf(scheduled, await this.#list(restoreFrom, false));
+    this.#refreshAt = this.parts.clock.now() + REFRESH_MS;
+  }
+
+  async restore(cluster: ClusterMember, choice: Choice): Promise<boolean> {
     const { config, logger } = this.parts;
-    const backup = this.#offered;
+    const backup = this.#found.find(({ location }) => location === choice.location);
     if (backup === undefined) return false;
     logger.info({ backup: backup.location }, 'restoring a backup');
     try {
       const path = await this.#fetch(backup);
-      if (path !== null) await this.#restoreFile(path, backup, cluster);
+      if (path !== null) await this.#restoreFile(path, choice, cluster);
       return path !== null;
     } catch (thrown) {
       if (!(thrown instanceof SnapshotStreamError)) throw thrown;
       const reason = asError(thrown.cause ?? thrown).message;
       logger.error({ backup: backup.location, reason }, 'skipping a damaged backup');
-      this.#damaged.add(backup.version);
-      this.#refreshAt = 0;
+      this.#damaged.add(versionOf(backup));
+      this.#refreshAt = -Infinity;
       await this.refresh();
       return false;
     } finally {
@@ -107,85 +97,81 @@ export class RestoreSource implements Restorer {
       return path;
     } catch (thrown) {
       if (thrown instanceof SnapshotStreamError) throw thrown;
-      this.#onUnreadable(thrown);
-      this.#refreshAt = performance.now() + REFRESH_MS;
+      this.parts.signal.throwIfAborted();
+      this.offer = { ...this.offer, problem: asError(thrown).message, isUnknown: true };
+      this.#refreshAt = this.parts.clock.now() + REFRESH_MS;
       return null;
     }
   }
 
-  async #restoreFile(path: string, found: Found, cluster: ClusterMember): Promise<void> {
+  async #restoreFile(path: string, choice: Choice, cluster: ClusterMember): Promise<void> {
     const { config, disk, logger, signal } = this.parts;
+    const { location, passedOver, unread } = choice;
     for (const directory of directoriesOf(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {
+      const content = backup.census(heapLimits().keyBytes);
       const revision = raisedRevision(backup.revision, Date.now(), logger);
-      const bumpRevision = revision - backup.revision;
-      const onProgress = (): void => signal.throwIfAborted();
-      await restoreMember(disk, backup, { ...cluster, bumpRevision, onProgress });
+      await restoreMember(disk, backup, {
+        ...cluster,
+        bumpRevision: revision - backup.revision,
+        restoredFrom: restoredFrom(location, passedOver),
+        onProgress: () => signal.throwIfAborted(),
+      });
+      const time = parseBackupName(location)?.time;
+      const age = time && {
+        backupTime: new Date(time).toISOString(),
+        ageSeconds: Math.round((Date.now() - time) / 1000),
+      };
+      const revisions = { backupRevision: backup.revision, revision };
       logger.warn(
-        {
-          backup: found.location,
-          backupTime: new Date(found.time).toISOString(),
-          ageSeconds: Math.round((Date.now() - found.time) / 1000),
-          backupRevision: backup.revision,
-          revision,
-        },
+        { backup: location, ...age, ...content, ...revisions, passedOver, unread },
         'restored a backup, all changes after it are lost',
       );
     });
   }
 
-  /** Resolves to the backups, or to what is missing. */
-  async #list(): Promise<Found[] | string> {
-    const { location } = this;
-    const { config, signal } = this.parts;
-    const { folder, name } = await splitLocation(location, 'folder');
-    const store = await openBackupStore(folder, config.backupKeyFile, signal);
-    const files = await store.list();
-    if (name === null && files !== null) {
-      return files.filter((file) => isBackupName(file.name)).map((file) => foundOf(store, file));
+  /** Adds the backups at `location` to `#found`. */
+  async #list(location: string | null, isFolder: boolean): Promise<Listing> {
+    if (location === null) return NOTHING;
+    const { openStore, signal } = this.parts;
+    try {
+      const { folder, name } = isFolder
+        ? { folder: location, name: null }
+        : await splitLocation(location, 'folder');
+      const store = await openStore(folder);
+      const files = await store.list();
+      const found = (files ?? [])
+        .filter((file) => (name === null ? isBackupName(file.name) : file.name === name))
+        .map((file) => ({ ...file, store, location: store.locationOf(file.name) }));
+      if (files === null || (name !== null && found.length === 0)) return missing(location);
+      this.#found = this.#found.concat(found);
+      const damaged = found.filter((file) => this.#damaged.has(versionOf(file)));
+      return {
+        ...NOTHING,
+        locations: found.map((file) => file.location),
+        damaged: damaged.map((file) => file.location),
+        isNamed: name !== null,
+      };
+    } catch (thrown) {
+      signal.throwIfAborted();
+      return unknown(asError(thrown).message);
     }
-    const file = files?.find((one) => one.name === name);
-    if (file) return [{ ...foundOf(store, file), isNamed: true }];
-    const remedy = parseS3Url(location)
-      ? 'end the URL with a slash if it is a prefix'
-      : 'put the backup there, or create the folder if the cluster is new';
-    return `${location} does not exist; ${remedy}`;
-  }
-
-  #offerNewest(found: readonly Found[]): void {
-    const newest = newestOf(found.filter(({ version }) => !this.#damaged.has(version)));
-    const hasOnlyDamaged = newest === undefined && found.length > 0;
-    const problem = `${this.location} has only damaged backups; use another one`;
-    this.#setOffer(newest, hasOnlyDamaged ? problem : '');
-  }
-
-  #setOffer(backup: Found | undefined, problem: string): void {
-    const wasEmpty = this.offer.backup === undefined && this.offer.problem === '';
-    if (backup === undefined && problem === '' && !wasEmpty) {
-      this.parts.logger.warn({ location: this.location }, 'found no backup to restore');
-    }
-    this.#offered = backup;
-    this.offer = { backup, problem, isUnknown: false };
-  }
-
-  #onUnreadable(thrown: unknown): void {
-    this.parts.signal.throwIfAborted();
-    this.#offered = undefined;
-    this.offer = unknown(asError(thrown).message);
   }
 }
 
-function unknown(problem: string): RestoreOffer {
-  return { backup: undefined, problem, isUnknown: true };
+/** Changes when the file is replaced. */
+function versionOf({ location, modifiedTime, sizeBytes }: Found): string {
+  return [location, modifiedTime, sizeBytes].join();
 }
 
-export function foundOf(store: BackupStore, { name, modifiedTime, sizeBytes }: StoredFile): Found {
-  const {
-    time = Math.floor(modifiedTime),
-    series = '',
-    revision = 0,
-  } = parseBackupName(name) ?? {};
-  const version = [name, modifiedTime, sizeBytes].join();
-  const location = store.locationOf(name);
-  return { store, name, sizeBytes, version, location, time, series, revision, isNamed: false };
+function unknown(problem: string): Listing {
+  return { ...NOTHING, problem, isUnknown: true };
+}
+
+/** A folder that is missing may be on a volume that is not mounted. */
+function missing(location: string): Listing {
+  const remedy = parseS3Url(location)
+    ? 'end the URL with a slash if it is a prefix'
+    : 'put the backup there, or create the folder if the cluster is new';
+  return { ...NOTHING, problem: `${location} does not exist; ${remedy}` };
 }

@@ -4,13 +4,8 @@ import { join } from 'node:path';
 import { RaftkvError } from '../../lib/errors.js';
 import { makeDirectory, PARTIAL, replaceFile } from '../../lib/files.js';
 import { freeBytesAt, nullIfMissing, removeDurably } from '../../storage/files.js';
-import {
-  type FileReader,
-  type FileStore,
-  type ListedFile,
-  parseBackupName,
-  type StoredFile,
-} from './store.js';
+import { parseBackupName } from '../names.js';
+import { type FileReader, type FileStore, type ListedFile, type StoredFile } from './store.js';
 
 /** Free space that a backup leaves on the file system. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
@@ -88,7 +83,7 @@ export class BackupFolder implements FileStore {
     for (const { name, modifiedTime } of (await this.list()) ?? []) {
       const begun = name.endsWith(PARTIAL) && parseBackupName(name.slice(0, -PARTIAL.length));
       if (!begun) continue;
-      const isOwn = begun.member === next?.member && begun.series === next.series;
+      const isOwn = begun.member === next?.member && begun.timelineId === next.timelineId;
       if (isOwn || Date.now() - modifiedTime > ABANDONED_MS) await this.remove(name);
     }
   }

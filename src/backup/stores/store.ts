@@ -1,5 +1,4 @@
 import { RaftkvError } from '../../lib/errors.js';
-import { formatId, formatPaddedId } from '../../lib/ids.js';
 
 /** A file of a folder, or an object of a bucket. Times are milliseconds since 1970. */
 export interface StoredFile {
@@ -65,84 +64,4 @@ export interface BackupStore extends Files {
 /** A backup was uploaded, but reading it back has failed. The store may still keep it. */
 export class UnverifiedBackupError extends RaftkvError {
   readonly code = 'STORAGE_BUCKET';
-}
-
-/** Whether the name is that of a backup, scheduled or not. */
-export function isBackupName(name: string): boolean {
-  return /\.db(\.age)?$/.test(name);
-}
-
-/** What the name of a scheduled backup says. */
-export interface BackupName {
-  /** The member that wrote it. */
-  readonly member: string;
-  /** Its start in milliseconds since 1970. The name has whole seconds. */
-  readonly time: number;
-  /** See seriesOf. */
-  readonly series: string;
-  readonly revision: number;
-}
-
-export interface ScheduledBackup extends BackupName, StoredFile {}
-
-/**
- * Names the backups of one timeline of one cluster. Only their revisions can be compared.
- *
- * @param timelineId 0 while the cluster has none
- */
-export function seriesOf(clusterId: bigint, timelineId: bigint): string {
-  return `c${formatPaddedId(clusterId)}${timelineId === 0n ? '' : `-h${formatId(timelineId)}`}`;
-}
-
-/** Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-r1234.db`. */
-export function formatBackupName({ member, time, series, revision }: BackupName): string {
-  return `${member}-${stampOf(time)}-${series}-r${revision}.db`;
-}
-
-/** Such as `20261128T101500Z`. */
-export function stampOf(time: number): string {
-  return new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
-}
-
-const NAME =
-  /^(.+)-(\d{4})(\d\d)(\d\dT\d\d)(\d\d)(\d\dZ)-(c[0-9a-fh-]+)-r(\d{1,16})\.db(?:\.age)?$/;
-
-/** Null for the name of any other file. */
-export function parseBackupName(name: string): BackupName | null {
-  const [, member = '', year, month, dayAndHour, minute, second, series = '', revision] =
-    NAME.exec(name) ?? [];
-  const time = Date.parse(`${year}-${month}-${dayAndHour}:${minute}:${second}`);
-  if (member === '' || Number.isNaN(time)) return null;
-  return { member, time, series, revision: Number(revision) };
-}
-
-/** The backups of one series, oldest first. Those of the same second are ordered by revision. */
-export function backupsOfSeries(files: readonly StoredFile[], series: string): ScheduledBackup[] {
-  return files
-    .flatMap((file) => {
-      const parsed = parseBackupName(file.name);
-      return parsed?.series === series ? [{ ...file, ...parsed }] : [];
-    })
-    .sort((a, b) => a.time - b.time || a.revision - b.revision);
-}
-
-/**
- * The backups to remove after `written`. The latest `count` stay, and the `count` with the highest
- * revisions. These are the same unless the cluster has lost data. `written` always stays, even if
- * the clock was changed, and so does each backup with a higher revision.
- *
- * @param backups of one series, oldest first
- * @param count 0: all stay
- */
-export function obsoleteBackups(
-  backups: readonly ScheduledBackup[],
-  written: ScheduledBackup,
-  count: number,
-): ScheduledBackup[] {
-  if (count === 0) return [];
-  const others = backups.filter(({ name }) => name !== written.name);
-  const byTime = [...others, written];
-  const byRevision = byTime.toSorted((a, b) => a.revision - b.revision);
-  const staying = new Set([...byTime.slice(-count), ...byRevision.slice(-count)]);
-  return others.filter((backup) => !staying.has(backup) && backup.revision <= written.revision);
 }

@@ -114,6 +114,7 @@ function settingsOf(own: Issued, all: readonly Issued[]): string[] {
     `listen-client-urls: ${listenUrl(CLIENT_PORT)}`,
     ...(listenHost === '0.0.0.0' ? [] : [`listen-peer-urls: ${listenUrl(PEER_PORT)}`]),
     `initial-advertise-peer-urls: https://${addressOf(own, PEER_PORT)}`,
+    '# Each of these must exist. When you replace a member, delete its folder.',
     `join: "${members.map((member) => addressOf(member, PEER_PORT)).join()}"`,
     ...(members.length < DEFAULT_VOTERS ? ['voters: 1'] : []),
   ];

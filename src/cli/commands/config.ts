@@ -1,6 +1,7 @@
 import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
 import { formatId } from '../../lib/ids.js';
 import { TlsFileError } from '../../tls/certificate-files.js';
+import { tryBackupDir } from '../backup-checks.js';
 import { type Command, defineCommand } from '../command.js';
 import { commandError, ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
@@ -15,7 +16,9 @@ const check = defineCommand({
   description:
     'Validates the configuration of `raftkv server` without starting a member. Reads the file, ' +
     'environment variables, flags, ' +
-    'certificates and keys. Accepts all flags of `raftkv server`.',
+    'certificates and keys. Writes, reads and removes a small file in --backup-dir. ' +
+    'Accepts all flags of `raftkv server`.',
+  flags: { 'skip-backups': toggle('do not try --backup-dir') },
   examples: [
     'raftkv config check /etc/raftkv/n1.yaml  # before a restart',
     'raftkv config check --name n1 --listen-peer-urls http://0.0.0.0:2380',
@@ -24,12 +27,18 @@ const check = defineCommand({
   async run(call) {
     const { checkKeyFiles, readConfig } = await installation();
     const { identityAtStart } = await import('../../server/data-directory.js');
-    const { config, warnings } = await readConfig(call);
+    const { config, warnings: ofOptions } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
       // For other commands, such a file is a wrong argument. Here it is a finding.
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);
+    const warnings = [...ofOptions];
+    const tried = call.flags['skip-backups'] ? [] : await tryBackupDir(config);
+    for (const { level, found, advice } of tried) {
+      if (level === 'error') throw commandError(`${found}; ${advice}`);
+      if (level === 'warning') warnings.push(`${found}; ${advice}`);
+    }
     const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
     if (call.globals.format === 'json') {
       await writeOut(jsonLine({ ok: true, name: config.name, member, cluster, warnings }));
@@ -74,7 +83,7 @@ const doctor = defineCommand({
   description:
     'Checks an installation for problems and suggests how to fix them. ' +
     'Checks the cluster at --endpoints and, with the options of a member, its ' +
-    'configuration, certificates, data directory, disk, ports and peers. ' +
+    'configuration, certificates, data directory, disk, backups, ports and peers. ' +
     'Accepts all flags of `raftkv server`. Writes a small ' +
     'temporary file to measure the disk. Exit code 1 when there is an error.',
   examples: [

@@ -83,7 +83,7 @@ async function saveAt(
     await saveTo(location);
     return location;
   }
-  const { stampOf } = await import('../../backup/stores/store.js');
+  const { stampOf } = await import('../../backup/names.js');
   // No name of a scheduled backup, so that the retention leaves it alone.
   const stored = name ?? `snapshot-${stampOf(Date.now())}.db${store.suffix}`;
   await withTemporaryFile('snapshot.db', async (file) => {

@@ -2,6 +2,7 @@ import { stat } from 'node:fs/promises';
 import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
+import { formatId } from '../../lib/ids.js';
 import { backupsOf, findBackup, keyFile, openLocation, withLocalFile } from '../backups.js';
 import { type Command, defineCommand } from '../command.js';
 import { badArguments } from '../failure.js';
@@ -20,26 +21,32 @@ const skipHashCheck = toggle(
 const list = defineCommand({
   usage: 'snapshot list <location>',
   description:
-    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, the oldest first. ' +
-    'It reads only their names, and does not verify them.',
+    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, by their revisions. A restore takes ' +
+    'the one that is marked as newest. If several are, it waits for your choice. ' +
+    'The command reads only their names, and does not verify them.',
   examples: ['raftkv snapshot list s3://my-bucket/raftkv/ -w table'],
   hasTable: true,
   async run({ args: [location = ''], globals }) {
     const { store } = await openLocation(location.replace(/(?<=[^/])$/, '/'), '');
-    const found = (await backupsOf(store)).map(({ name, time, series, revision, sizeBytes }) => ({
-      name,
-      time: new Date(time).toISOString().replace(/\.\d+/, ''),
-      revision: series === '' ? null : revision,
-      size: sizeBytes,
-    }));
+    const found = (await backupsOf(store))
+      .map(({ name, scheduled, modifiedTime, sizeBytes, isNewest }) => ({
+        name,
+        time: new Date(scheduled?.time ?? modifiedTime).toISOString().replace(/\.\d+/, ''),
+        revision: scheduled?.revision ?? null,
+        size: sizeBytes,
+        timeline: scheduled ? formatId(scheduled.timelineId) : '',
+        isNewest,
+      }))
+      .sort((a, b) => Number(a.revision) - Number(b.revision) || a.time.localeCompare(b.time));
     if (globals.format === 'json') return void (await writeOut(jsonLine({ backups: found })));
-    const rows = found.map(({ name, time, revision, size }) => [
+    const rows = found.map(({ name, time, revision, size, timeline, isNewest }) => [
       name,
       time,
       String(revision ?? ''),
       humanBytes(size),
+      isNewest ? `${timeline} (newest)`.trim() : timeline,
     ]);
-    await writeOut(printRows(globals, ['NAME', 'TIME', 'REVISION', 'SIZE'], rows));
+    await writeOut(printRows(globals, ['NAME', 'TIME', 'REVISION', 'SIZE', 'TIMELINE'], rows));
   },
 });
 

@@ -1,4 +1,5 @@
 import { formatId } from '../../lib/ids.js';
+import { backupFindings, discoveryProblems } from '../backup-checks.js';
 import {
   alarmsOf,
   furthestIndex,
@@ -52,6 +53,8 @@ function rowOf(view: MemberView, furthest: number) {
     dbSizeBytes: status?.dbSize ?? 0,
     version: status ? versionOf(status) : '',
     errors: status?.errors ?? [],
+    backups: view.backups,
+    discoveryGaps: view.discoveryGaps ?? [],
   };
 }
 
@@ -70,9 +73,10 @@ export const status = defineCommand({
   usage: 'status',
   description:
     'Shows the members of the cluster, how many failures it tolerates, ' +
-    'and whether it survives the loss of each zone. ' +
+    'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded, 5 when it cannot commit or has an alarm.',
+    'Exit code 6 when the cluster is degraded or its backups fail, ' +
+    '5 when it cannot commit or has an alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const report = await viewCluster(globals);
@@ -110,13 +114,18 @@ export const status = defineCommand({
       'VERSION',
     ];
     const leaderless = views.filter(({ status }) => status?.leader === 0n);
+    const backups = backupFindings(views);
     const notes = [
       line,
       ...notableZones(whole).map(zoneLine),
       ...leaderless.map(({ member }) => `${shownName(member)} has no leader`),
-      ...[...alarmsOf(views), ...troublesOf(views), ...voterOptionsOf(report)].map(
-        ({ found, advice }) => `${found}; ${advice}`,
-      ),
+      ...[
+        ...alarmsOf(views),
+        ...troublesOf(views),
+        ...voterOptionsOf(report),
+        ...backups,
+        ...discoveryProblems(views),
+      ].map(({ found, advice }) => (advice === '' ? found : `${found}; ${advice}`)),
       ...(state === 'stalled' ? [STALLED_ADVICE] : []),
       ...(hasMajority ? [] : [remedy]),
     ];
@@ -126,6 +135,7 @@ export const status = defineCommand({
         ? jsonLine({ serves, members: rows, state, tolerance, wantedVoters, zones })
         : [alignedText([head, ...cells]), ...notes.map((text) => `${text}\n`)],
     );
-    return EXIT_CODES[state];
+    const isFailing = backups.some(({ level }) => level === 'error');
+    return EXIT_CODES[state] || (isFailing ? ExitCode.degraded : ExitCode.ok);
   },
 });

@@ -157,6 +157,13 @@ export const selfManagement = {
       'Bootstrap a cluster if no replica has one. Turn it off after the first start, ' +
       'so that a lost cluster is not replaced by an empty one.',
   }),
+  lostCluster: option({
+    flag: 'lost-cluster',
+    kind: list,
+    help:
+      'IDs of clusters that are lost for good. Replicas that have seen one of them may then ' +
+      'bootstrap a new one. It is enough to give it to one replica, and it can stay.',
+  }),
   leaveOnStop: option({
     flag: 'leave-on-stop',
     kind: boolean,

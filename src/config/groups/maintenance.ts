@@ -74,8 +74,8 @@ export const maintenance = {
     flag: 'backup-dir',
     kind: backupLocation,
     help:
-      'Folder or s3://BUCKET/PREFIX/ for scheduled backups. Of the members that share it, one ' +
-      'writes each backup. Use another disk than for the data. S3 needs AWS_REGION or ' +
+      'Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data returns from ' +
+      'the newest one. The folder must exist, on another disk than the data. S3 needs AWS_REGION or ' +
       'AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. ' +
       'Empty: no backups.',
   }),
@@ -95,15 +95,15 @@ export const maintenance = {
     flag: 'backup-key-file',
     kind: file,
     help:
-      'Path to a key from age-keygen. It encrypts scheduled backups, and decrypts those of ' +
-      '--restore-from. Further keys in the file only decrypt. Keep a copy: no backup has it.',
+      'Path to a key from age-keygen. It encrypts scheduled backups, and decrypts them for ' +
+      'a restore. Further keys in the file only decrypt. Keep a copy: no backup has it.',
   }),
   restoreFrom: option({
     flag: 'restore-from',
     kind: backupLocation,
     help:
-      'Backup with which a new cluster begins: a file, or the newest one of a folder or of ' +
-      's3://BUCKET/PREFIX/. It has no effect while any member has data. ' +
-      'If the folder or prefix has no backup, the cluster begins empty.',
+      'Backup with which a new cluster begins, instead of the newest in --backup-dir: a file, or ' +
+      'the newest one of a folder or of s3://BUCKET/PREFIX/. With none on all members, it begins ' +
+      'empty. It has no effect while any member has data. Remove it afterwards.',
   }),
 };

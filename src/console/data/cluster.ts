@@ -1,4 +1,5 @@
 import { computed, signal } from '@preact/signals';
+import { summarizeBackups } from '../../lib/backup-summary.js';
 import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
@@ -48,6 +49,15 @@ export const leader = computed(() => {
 /** The status of the member that serves this page. */
 export const ownStatus = computed(
   () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
+);
+
+/** Null if no member has `--backup-dir`. */
+export const backups = computed(() =>
+  summarizeBackups(
+    (cluster.value?.members ?? []).flatMap(({ name, status }) =>
+      status?.backups ? { ...status.backups, name } : [],
+    ),
+  ),
 );
 
 const responds = ({ status }: Member) => status !== null;
@@ -168,7 +178,7 @@ interface RawMember {
   readonly status?: RawStatus;
 }
 
-type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
+type RawStatus = Raw & { readonly leader_changes?: readonly Raw[]; readonly backups?: Raw };
 
 function statusOf(raw: RawStatus) {
   const numberIn = (field: string) => Number(raw[field] ?? 0);
@@ -186,6 +196,14 @@ function statusOf(raw: RawStatus) {
     uptimeSeconds: numberIn('uptime_seconds'),
     keys: numberIn('keys'),
     compactRevision: numberIn('compact_revision'),
+    secondClusterUrl: raw['second_cluster_url'] ?? '',
+    backups: raw.backups && {
+      ageSeconds: Number(raw.backups['age_seconds'] ?? 0),
+      error: raw.backups['error'] ?? '',
+      errorAgeSeconds: Number(raw.backups['error_age_seconds'] ?? 0),
+      isFailing: Boolean(raw.backups['is_failing']),
+      warning: raw.backups['warning'] ?? '',
+    },
     leaderChanges: (raw.leader_changes ?? []).map(
       ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
         leaderId: leader_id,

@@ -4,6 +4,7 @@ import { call, stream } from '../data/api.js';
 import { toUint8Array } from '../data/bytes.js';
 import {
   type Alarm,
+  backups,
   cluster,
   composition,
   hasMajority,
@@ -51,6 +52,8 @@ export function OverviewPage() {
           onDisarm={() => setAction({ kind: 'disarm', alarm })}
         />
       ))}
+      <SecondClusterNotice />
+      <BackupNotice />
       <section aria-label="Members">
         <header class="toolbar">
           <h2>Members</h2>
@@ -68,6 +71,31 @@ export function OverviewPage() {
       <LeaderChanges />
       {action && <ActionDialog action={action} onClose={() => setAction(null)} />}
     </div>
+  );
+}
+
+function SecondClusterNotice() {
+  const url = leader.value?.status?.secondClusterUrl;
+  if (!url) return null;
+  return (
+    <section class="state bad" role="alert">
+      <h2>A second cluster</h2>
+      <p>Another cluster answers at {url}, and can grant the same locks. See the runbooks.</p>
+    </section>
+  );
+}
+
+function BackupNotice() {
+  if (backups.value === null) return null;
+  const { isFailing, text, warnings } = backups.value;
+  const health = isFailing ? 'bad' : warnings.length > 0 ? 'warning' : 'good';
+  return (
+    <section class={`state ${health}`} aria-label="Backups">
+      <h2>Backups</h2>
+      {[text, ...warnings].map((line) => (
+        <p key={line}>{line}</p>
+      ))}
+    </section>
   );
 }
 

@@ -257,9 +257,9 @@ export class Applier implements StateMachine {
     return this.#inOrder(async () => {
       while (this.kv.isApplying) await this.#stepsEnded.wait();
       // The flush takes the changes in this turn, so the store has exactly this size afterwards.
-      const { bytes, revision } = this.kv;
+      const { bytes, revision, appliedIndex: index } = this.kv;
       await this.kv.flush();
-      return { ...this.keySpace.openBackup(bytes), revision };
+      return { ...this.keySpace.openBackup(bytes), revision, index };
     });
   }
 

@@ -2,6 +2,7 @@ import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import { memberIdsOf } from '../../raft/messages.js';
 import type {
+  BackupStatus,
   ClusterHealth,
   DescribedMember,
   MemberStatus,
@@ -23,6 +24,8 @@ const RECENT_CHECK_TIMEOUTS = 5;
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
+  discoveryGaps: readonly string[] = [];
+  describeBackups: (() => BackupStatus) | undefined;
   /** The repairs that this member is about to begin. */
   ownRepairs = 0;
   /** When (clock, ms) each peer has last announced a repair. */
@@ -146,6 +149,8 @@ export class StatusReporter {
       hasVacancy: this.hasVacancy(),
       errors: problemsOf(this.maintenance),
       secondClusterUrl: this.secondClusterUrl,
+      discoveryGaps: this.discoveryGaps,
+      backups: this.describeBackups?.(),
       voters: consensus.configuration.voters,
       outgoingVoters: consensus.configuration.outgoingVoters ?? [],
       health: undefined,

@@ -1,5 +1,6 @@
 import type { EtcdBackup } from '../../../src/backup/format/reader.js';
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
+import { NOTHING, offerOf } from '../../../src/backup/restore/listing.js';
 import { type ClusterMember, restoreMember } from '../../../src/backup/restore/new-member.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';
@@ -28,9 +29,9 @@ export interface RestorerParts {
   readonly onRestore: (cluster: ClusterMember, backup: Backup) => number;
 }
 
-/** The `--restore-from` of one process. A model of src/backup/restore/source.ts. */
+/** The backups of one process. A model of src/backup/restore/source.ts. */
 export class SimRestorer implements Restorer {
-  offer: RestoreOffer = { backup: undefined, problem: 'not read yet', isUnknown: true };
+  offer: RestoreOffer = offerOf({ ...NOTHING, problem: 'not read yet', isUnknown: true });
 
   constructor(
     private backups: readonly Backup[],
@@ -39,10 +40,8 @@ export class SimRestorer implements Restorer {
 
   async refresh(): Promise<void> {
     if (this.offer.isUnknown) await this.parts.read();
-    const [backup] = this.backups.map(({ revision }) => {
-      return { location: `r${revision}.db`, time: 0, series: 'lost', revision, isNamed: false };
-    });
-    this.offer = { backup, problem: '', isUnknown: false };
+    const locations = this.backups.map(({ revision }) => `n1-20260102T120000Z-c7-r${revision}.db`);
+    this.offer = offerOf({ ...NOTHING, locations });
   }
 
   async restore(cluster: ClusterMember): Promise<boolean> {

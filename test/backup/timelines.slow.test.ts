@@ -1,0 +1,196 @@
+// A member that loses its data again and again, with one folder of backups.
+import assert from 'node:assert/strict';
+import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { get, type IncomingMessage } from 'node:http';
+import { join } from 'node:path';
+import { text } from 'node:stream/consumers';
+import { test, type TestContext } from 'node:test';
+import { RemoteClient } from '../../src/client/remote-client.js';
+import { type Logger, silentLogger } from '../../src/lib/logger.js';
+import { type Server, startServer } from '../../src/server/server.js';
+import { raftkv } from '../cli/raftkv.js';
+import { RESTORED } from '../cluster/restore.js';
+import { loadConfig } from '../config/load.js';
+import { temporaryDirectory } from '../storage/fixtures.js';
+import { until } from '../until.js';
+
+async function machine(t: TestContext) {
+  t.after(() => stop());
+  const directory = await temporaryDirectory(t);
+  const [folder, dataDir] = [join(directory, 'backups'), join(directory, 'data')];
+  const endpoint = `unix://${directory}/clients`;
+  mkdirSync(folder);
+  const lines: Record<string, unknown>[] = [];
+  const record = (fields: object, message: string) => void lines.push({ ...fields, message });
+  const logger: Logger = { ...silentLogger, info: record, warn: record, child: () => logger };
+  const flags = [
+    `--data-dir=${dataDir}`,
+    `--backup-dir=${folder}`,
+    '--backup-interval=1s',
+    `--listen-peer-urls=unix://${directory}/peers`,
+    `--listen-client-urls=${endpoint}`,
+  ];
+  let [cancel, starting] = [new AbortController(), Promise.resolve<Server | null>(null)];
+  const stop = async () => {
+    cancel.abort();
+    await (await starting.catch(() => null))?.stop();
+  };
+  const start = async (...more: string[]) => {
+    await stop();
+    lines.length = 0;
+    const args = [...flags, ...more];
+    const { config } = await loadConfig({ args, environment: {}, stderrIsTerminal: false });
+    cancel = new AbortController();
+    starting = startServer(config, logger, { signal: cancel.signal, onFailure: assert.ifError });
+    await (
+      await starting
+    )?.ready;
+  };
+  const withClient = async <T>(use: (client: RemoteClient) => Promise<T>) => {
+    const client = new RemoteClient({ endpoints: [endpoint], dialTimeoutMs: 60_000 });
+    return use(client).finally(() => client.close());
+  };
+  return {
+    folder,
+    dataDir,
+    flags,
+    start,
+    withClient,
+    logged: (message: string) => lines.findLast((line) => line['message'] === message),
+    run: (...args: string[]) =>
+      raftkv([...args, `--endpoints=${endpoint}`, '--dial-timeout=1m', '--command-timeout=1m']),
+    async lose() {
+      await stop();
+      rmSync(dataDir, { recursive: true });
+    },
+    /** Puts a key, and resolves to the path of a backup that has it. */
+    async save(key: string): Promise<string> {
+      const { header } = await withClient((client) => client.put(key, ''));
+      const isSaved = () => this.logged('wrote backup')?.['revision'] === header.revision;
+      await until('there is a backup', isSaved);
+      return String(this.logged('wrote backup')?.['path']);
+    },
+    async keys(): Promise<string> {
+      const { kvs } = await withClient((client) => client.get('\0', { rangeEnd: '\0' }));
+      return kvs.map(({ key }) => key.toString()).join();
+    },
+    /** Starts the member, and resolves to the answer of `/readyz` once that says more. */
+    async startWaiting(): Promise<string> {
+      void start().catch(() => undefined);
+      let answer = '';
+      await until('the member waits, or is ready', async () => {
+        const response = await new Promise<IncomingMessage | null>((resolve) => {
+          const options = { socketPath: `${directory}/clients`, path: '/readyz', agent: false };
+          get(options, resolve).on('error', () => resolve(null));
+        });
+        answer = response ? await text(response) : '';
+        return response?.statusCode === 200 || answer.includes('cannot');
+      });
+      return answer;
+    },
+  };
+}
+
+test('--backup-dir is enough to return, and the log says with what', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  await member.save('a');
+  await member.lose();
+  await member.start();
+  assert.equal(await member.keys(), 'a');
+  const { keys, users, isAuthEnabled, passedOver } = member.logged(RESTORED) ?? {};
+  assert.deepEqual([keys, users, isAuthEnabled, passedOver], [1, 0, false, []]);
+});
+
+test('the time in a name does not choose the backup of --restore-from', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  const old = await member.save('old');
+  await member.lose();
+  await member.start(`--restore-from=${old}`);
+  await member.save('new');
+  await member.lose();
+  renameSync(old, old.replace(/default-\d{4}/, 'default-2999'));
+  await member.start(`--restore-from=${member.folder}`);
+  assert.equal(await member.keys(), 'new,old');
+});
+
+test('a person chooses between unrelated timelines, and only once', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  const precious = await member.save('precious');
+  await member.lose();
+  await member.start('--restore-from=none');
+  assert.equal(await member.keys(), '');
+  await member.save('other');
+  assert.match((await member.run('status')).stdout, /may not return.*--restore-from is none/);
+  await member.start();
+  await member.save('other');
+  assert.match((await member.run('status')).stdout, /may not return.*compete with \S+-r2\.db/);
+  await member.lose();
+
+  assert.match(await member.startWaiting(), /which of 2 backups .*--restore-from/);
+  const listed = await member.run('snapshot', 'list', member.folder);
+  assert.equal(listed.stdout.match(/\(newest\)/g)?.length, 2, listed.stdout);
+  await member.start(`--restore-from=${precious}`);
+  assert.match(String(member.logged(RESTORED)?.['passedOver']), /-r3\.db/);
+  await member.save('later');
+  await member.lose();
+
+  await member.start();
+  assert.equal(await member.keys(), 'later,precious');
+});
+
+test('a backup that does not fit into the heap is not restored', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  await member.withClient(async (client) => {
+    for (let key = 0; key < 12; key++) await client.put(String(key).repeat(2 ** 19), '');
+  });
+  await member.save('last');
+  await member.lose();
+  const { env } = process;
+  t.after(() => (process.env = env));
+  process.env = { ...env, NODE_OPTIONS: '--max-old-space-size=24' };
+  await assert.rejects(member.start(), /does not fit into the heap.*--max-old-space-size/);
+  assert.deepEqual(
+    readdirSync(member.dataDir).filter((name) => /^kv|^raft|^member/.test(name)),
+    [],
+  );
+});
+
+test('status, doctor and config check say that backups fail, also after a restart', async (t) => {
+  const member = await machine(t);
+  const check = (...more: string[]) => raftkv(['config', 'check', ...member.flags, ...more]);
+  await member.start();
+  await member.save('a');
+  const good = await member.run('status');
+  assert.match(good.stdout, /^last good backup \d+ s ago$/m);
+  assert.deepEqual([good.code, (await check()).code], [0, 0]);
+  assert.ok(readdirSync(member.folder).every((name) => name.includes('.db')));
+
+  await until('a file is in the place of the folder', () => {
+    try {
+      rmSync(member.folder, { recursive: true });
+      writeFileSync(member.folder, '');
+      return true;
+    } catch {
+      return false; // a backup was under way
+    }
+  });
+  await member.start();
+  await until('status fails', async () => (await member.run('status')).code === 6);
+  const failure = /backups fail at default; no good backup yet; last error .* at default: ENOTDIR/;
+  assert.match((await member.run('status')).stdout, failure);
+  const doctor = await member.run('doctor');
+  assert.match(doctor.stdout, new RegExp(`^error +backups +${failure.source}`, 'm'));
+  const checked = await check();
+  assert.match(checked.stderr, /--backup-dir \S+ cannot be used: ENOTDIR/);
+  assert.deepEqual([doctor.code, checked.code, (await check('--skip-backups')).code], [1, 1, 0]);
+
+  rmSync(member.folder);
+  await member.save('b');
+  const healed = await member.run('status');
+  assert.match(healed.stdout, /^last good backup \d+ s ago; last error .*ENOTDIR/m);
+  assert.equal(healed.code, 0);
+});
