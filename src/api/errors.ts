@@ -2,7 +2,7 @@ import { asKvError, KvError, type KvErrorCode } from '../kv/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
 import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
-import { EtcdError, Status } from '../rpc/status.js';
+import { EtcdError, RESTORING, Status } from '../rpc/status.js';
 
 /*
  * The status of each error, with etcd's code and exactly etcd's text: clients compare the text.
@@ -11,7 +11,10 @@ import { EtcdError, Status } from '../rpc/status.js';
  * outcome must never end with one of them.
  */
 const STATUSES: Readonly<
-  Record<Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST'> | MemberErrorCode, CallStatus>
+  Record<
+    Exclude<KvErrorCode, 'KV_MALFORMED_REQUEST' | 'KV_RESTORE_REFUSED'> | MemberErrorCode,
+    CallStatus
+  >
 > = {
   KV_EMPTY_KEY: { code: Status.INVALID_ARGUMENT, message: EtcdError.emptyKey },
   KV_KEY_NOT_FOUND: { code: Status.INVALID_ARGUMENT, message: EtcdError.keyNotFound },
@@ -65,6 +68,7 @@ const STATUSES: Readonly<
     message: 'grpc: trying to send message larger than max',
   },
   KV_CORRUPT: etcd(Status.DATA_LOSS, 'corrupt cluster'),
+  KV_RESTORING: { code: Status.UNAVAILABLE, message: RESTORING },
   KV_NOT_CAPABLE: etcd(Status.FAILED_PRECONDITION, 'not capable'),
   MEMBER_TIMEOUT: etcd(Status.UNAVAILABLE, 'request timed out'),
   MEMBER_TIMEOUT_LEADER_FAILURE: etcd(
@@ -153,6 +157,13 @@ export function statusOf(thrown: Error, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;
   const error = asKvError(thrown) ?? thrown;
   if (error instanceof KvError) {
+    if (error.code === 'KV_RESTORE_REFUSED') {
+      const reason = error.message && `: ${error.message}`;
+      return {
+        code: Status.FAILED_PRECONDITION,
+        message: `raftkv: the restore has failed${reason}`,
+      };
+    }
     if (error.code !== 'KV_MALFORMED_REQUEST') return STATUSES[error.code];
     return { code: Status.INTERNAL, message: error.message };
   }

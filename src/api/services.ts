@@ -22,6 +22,7 @@ import { leaseService } from './services/lease.js';
 import { recipeServices } from './services/lock-and-election.js';
 import { maintenanceService } from './services/maintenance.js';
 import { repairService } from './services/repair.js';
+import { restoreService } from './services/restore.js';
 import {
   DEFAULT_PROGRESS_INTERVAL_MS,
   watchService,
@@ -62,7 +63,7 @@ export interface ClientServiceOptions {
   readonly audit?: AuditOptions | undefined;
   readonly clock?: Clock;
   readonly random?: Random;
-  /** The current time, for the ids of new members. */
+  /** The current time, for the ids of new members and the revision after a restore. */
   readonly unixSeconds?: () => number;
 }
 
@@ -106,6 +107,7 @@ export function clientServices(
     maintenanceService(member, encoder, logger),
     clusterStatusService(member, logger),
     repairService(member, logger, passwords),
+    restoreService(member, logger, unixSeconds),
     authService(member, encoder, logger, passwords, tokens),
   ];
   const audit = auditOptions ? new Audit(auditOptions, clock, member.auth) : null;

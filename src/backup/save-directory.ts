@@ -7,6 +7,7 @@ import { replay } from '../kv/replay.js';
 import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
+import { silentLogger } from '../lib/logger.js';
 import { hasData } from '../storage/data-directory.js';
 import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
 import { DamageError, DirectoryLockedError } from '../storage/errors.js';
@@ -17,6 +18,7 @@ import { LevelDisk } from '../storage/leveldb/level-disk.js';
 import { LogRemains } from '../storage/log-remains.js';
 import { CHECKPOINT_FILE, readCheckpoint } from '../storage/raft-store.js';
 import { verifyBackup } from './format/reader.js';
+import { completeRestore } from './format/uploaded.js';
 import { backupChunks } from './format/writer.js';
 
 export interface SavedDirectory {
@@ -131,12 +133,14 @@ async function backUpStopped(
     log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(disk);
   const store = await KvStoreOnDisk.open(disk, name, { create: false });
   try {
-    const kv = await KvStateMachine.open(store);
+    const open = () => completeRestore(store, silentLogger).then(() => KvStateMachine.open(store));
+    let kv = await open();
     if (kv.members().length === 0) {
       throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
     }
     if (log instanceof LogRemains) {
-      await replay(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm), requireVersion);
+      const entries = await log.entriesAfter(kv.appliedIndex, kv.appliedTerm);
+      kv = await replay(kv, entries, requireVersion, open);
     }
     await write(backupChunks(store, kv.bytes));
     return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };

@@ -60,17 +60,22 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
   throw commandError(`${location} does not exist; end the URL with a slash if it is a prefix`);
 }
 
-/** Runs `use` with the path of a backup, or of a copy if it is encrypted or in a bucket. */
+/**
+ * Runs `use` with the path of a backup, or of a copy if it is encrypted or in a bucket.
+ * @param handlesSignals whether `use` ends by itself at a signal. Otherwise the program exits
+ */
 export async function withLocalFile<T>(
   store: BackupStore,
   file: ListedFile,
   use: (path: string) => Promise<T>,
+  handlesSignals = () => false,
 ): Promise<T> {
   if (store.suffix === '' && !parseS3Url(store.locationOf(''))) {
     return use(await store.fetch(file, ''));
   }
   return withTemporaryFile(file.name, async (path, remove) => {
     interruption(() => {
+      if (handlesSignals()) return;
       remove();
       process.exit(ExitCode.interrupted);
     });

@@ -26,7 +26,7 @@ export interface Declaration<Declared extends Flags> {
 export type NoFlags = Record<never, never>;
 
 /** What a command receives. */
-export interface Invocation<Declared extends Flags = NoFlags> extends Omit<CommandLine, 'given'> {
+export interface Invocation<Declared extends Flags = NoFlags> extends CommandLine {
   readonly flags: Values<Declared>;
   readonly globals: Globals;
 }
@@ -49,8 +49,8 @@ export function defineCommand<Declared extends Flags = NoFlags>(
   const declared = definition.flags ?? ({} as Declared);
   return {
     ...definition,
-    execute: async ({ given, ...line }, globals) =>
-      definition.run({ ...line, flags: readFlags(declared, given), globals }),
+    execute: async (line, globals) =>
+      definition.run({ ...line, flags: readFlags(declared, line.given), globals }),
   };
 }
 

@@ -4,6 +4,9 @@ const REDRAW_MS = 200;
 /** Moves the cursor to the beginning of the line, and erases the line. */
 const ERASE = '\r\x1b[K';
 
+/** Work within other work gets no line of its own. */
+let isShown = false;
+
 /** Reports how many bytes are done, and how many there are in total if that is known. */
 export type Report = (doneBytes: number, totalBytes?: number) => void;
 
@@ -16,7 +19,8 @@ export async function withProgress<T>(
   work: (report: Report) => Promise<T>,
 ): Promise<T> {
   const { stderr } = process;
-  if (!stderr.isTTY) return work(() => undefined);
+  if (!stderr.isTTY || isShown) return work(() => undefined);
+  isShown = true;
   const beganMs = performance.now();
   let amount = '';
   const draw = (): void => {
@@ -33,6 +37,7 @@ export async function withProgress<T>(
       if (isFirst) draw();
     });
   } finally {
+    isShown = false;
     clearInterval(timer);
     stderr.write(ERASE);
   }

@@ -6,6 +6,7 @@ import { gatherOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
+import { heapLimits } from '../config/heap.js';
 import { etcdVariables } from '../config/flags.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
@@ -217,6 +218,8 @@ function tuneGarbageCollector(): void {
   // If a collection finds many requests in progress, V8 would take their objects for long-lived
   // ones, and allocate those of all later requests in the old generation.
   setFlagsFromString('--no-allocation-site-pretenuring');
+  // V8 alone would let the garbage grow beyond a small container.
+  if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
   // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
   // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {

@@ -49,6 +49,16 @@ export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, v
   }
 }
 
+/** Asks for a "yes". @param otherwise begins the error after another answer */
+export async function confirm(action: string, otherwise: string): Promise<void> {
+  note(`Type "yes" to ${action}:`);
+  for await (const line of linesOfStdin()) {
+    if (line.trim() === 'yes') return;
+    break;
+  }
+  throw commandError(`${otherwise}: answer "yes", or use --yes`);
+}
+
 /**
  * Reads a password from the first line of stdin. A terminal shows the prompt, but not the password.
  */

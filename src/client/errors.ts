@@ -1,6 +1,6 @@
 import { RaftkvError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
-import { EtcdError, Status } from '../rpc/status.js';
+import { EtcdError, RESTORING, Status } from '../rpc/status.js';
 import { type ClientErrorReason, reasonOf } from './reasons.js';
 
 /**
@@ -132,6 +132,7 @@ const NOT_APPLIED_TEXTS = [
   EtcdError.noLeader,
   EtcdError.notForLearners,
   EtcdError.unhealthyCluster,
+  RESTORING,
   STREAM_REFUSED,
 ];
 const NOT_APPLIED = new RegExp(`^(?:${NOT_APPLIED_TEXTS.join('|')})`);

@@ -1,5 +1,7 @@
 import { getHeapStatistics } from 'node:v8';
 
+const MIB = 2 ** 20;
+
 /**
  * Keys and leases may need this part of V8's old generation, less PROGRAM_MIB. The deletion of all
  * of them in one request needs as much again, and a snapshot is loaded while the old keys are still
@@ -18,14 +20,36 @@ const PROGRAM_MIB = 16;
  */
 const SEMI_SPACE_MIB = 16;
 
-/** How the member divides the heap of its thread. */
-export function heapLimits() {
-  const mib = oldGenerationMib();
+/** The least memory of a container, or of a unit of systemd. Large values need more. */
+export const MIN_CONTAINER_BYTES = 256 * MIB;
+/** What a member needs besides its old generation, at least: Node.js, LevelDB and buffers. */
+const OUTSIDE_HEAP_MIB = 136;
+/** The old generation may have this part of the rest. Buffers, caches and garbage grow with it. */
+const HEAP_PART = 0.6;
+/** In a smaller container, caches and queues shrink in proportion. */
+const FULL_BUFFERS_MIB = 1024;
+
+/**
+ * How the member divides the heap of its thread, and the memory of its container. Node.js alone
+ * would permit a heap that is larger than a small container.
+ */
+export function heapLimits(containerBytes = containerLimit(), heapMib = oldGenerationMib()) {
+  const containerMib = Math.max(containerBytes, MIN_CONTAINER_BYTES) / MIB;
+  const mib = Math.min(heapMib, HEAP_PART * (containerMib - OUTSIDE_HEAP_MIB));
   return {
-    keyBytes: KEY_MEMORY_PART * (mib - PROGRAM_MIB) * 2 ** 20,
-    clientBytes: CLIENT_MEMORY_PART * mib * 2 ** 20,
+    keyBytes: KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB,
+    clientBytes: CLIENT_MEMORY_PART * mib * MIB,
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),
+    /** The factor for the limits of caches and queues, at most 1. */
+    bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),
+    /** Whether the container is full before V8 considers its heap to be so. */
+    isContainerSmaller: mib < heapMib,
   };
+}
+
+/** The limit of the cgroup of this process, in bytes. Infinity if there is none. */
+export function containerLimit(): number {
+  return process.constrainedMemory() || Infinity;
 }
 
 /**
@@ -38,7 +62,7 @@ function oldGenerationMib(): number {
   const given = (flag: string) =>
     Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
   const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
-  const limitMib = getHeapStatistics().heap_size_limit / 2 ** 20;
+  const limitMib = getHeapStatistics().heap_size_limit / MIB;
   // An application may have changed NODE_OPTIONS since its start.
   return Math.min(given('max-old-space-size') || limitMib - youngMib, limitMib);
 }

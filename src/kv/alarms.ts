@@ -91,6 +91,7 @@ const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
   CommandKind.publishMember,
   CommandKind.setTimeline,
   CommandKind.setVoterCount,
+  CommandKind.restore,
   // The change is already in force in consensus, so it must not fail here.
   CommandKind.changeMember,
   CommandKind.leaseExpire,

@@ -32,6 +32,8 @@ export const CommandKind = {
   setTimeline: 35,
   /** Sets the number of voters of a self-managed cluster. Request: SetVoterCount. */
   setVoterCount: 40,
+  /** A step of the restore of a backup into the running cluster. Request: RestoreRequest. */
+  restore: 41,
 } as const;
 
 export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
@@ -61,6 +63,7 @@ export const FIRST_COMMAND_VERSION = 4;
 /** Kinds that the first version did not have, with the version that introduced them. */
 export const INTRODUCED_IN = new Map<CommandKind, number>([
   [CommandKind.setVoterCount, SETTINGS_VERSION],
+  [CommandKind.restore, 5],
 ]);
 
 /**

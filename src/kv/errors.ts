@@ -51,6 +51,8 @@ export type KvErrorCode =
   | 'KV_NO_SPACE'
   | 'KV_REPLY_TOO_LARGE'
   | 'KV_CORRUPT'
+  | 'KV_RESTORING'
+  | 'KV_RESTORE_REFUSED'
   | 'KV_NOT_CAPABLE'
   | 'KV_MALFORMED_REQUEST';
 

@@ -32,10 +32,19 @@ import { compareKeys } from './key.js';
 import type { StoredLease } from './lease-table.js';
 import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
+import type { RestoreTable } from './restore.js';
 import { sortInSteps, type StepBudget, type Steps } from './steps.js';
 import { checkLease, deleteRange, put, runTxn } from './txn.js';
 import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
+
+/** The replicated state besides keys and leases. */
+export interface Tables {
+  readonly members: MemberTable;
+  readonly auth: AuthStore;
+  readonly alarms: AlarmTable;
+  readonly restore: RestoreTable;
+}
 
 /**
  * Executes a command at the next revision. The caller commits the changes. A command must throw
@@ -49,15 +58,14 @@ export function execute(
   command: Command,
   position: Position,
   mvcc: Mvcc,
-  members: MemberTable,
-  auth: AuthStore,
-  alarms: AlarmTable,
+  { members, auth, alarms, restore }: Tables,
   budget: StepBudget,
 ): Buffer | Steps<Buffer> {
   const { kind, request } = command;
   const refusal = capabilityRefusal(kind, members.commandVersion);
   if (refusal !== null) throw refusal;
   alarms.admit(kind);
+  restore.admit(command);
   const permissions = callerPermissions(auth, command.caller, mvcc.leases);
   switch (kind) {
     case CommandKind.put: {
@@ -94,6 +102,10 @@ export function execute(
       if (voterCountProblem(voters) === null) members.setVoterCount(voters);
       return EMPTY_BODY;
     }
+    case CommandKind.restore:
+      permissions?.checkRoot();
+      restore.execute(request, position.index);
+      return EMPTY_BODY;
     case CommandKind.changeMember:
       // The permission was checked before the proposal. The change is already in force in
       // consensus, so it must not be rejected here.

@@ -25,6 +25,8 @@ export const FRESH_STATE: StateRecord = {
   timelineAncestors: [],
   timelineRestoredFrom: [],
   ...NO_SETTINGS,
+  timelineRestores: [],
+  upload: undefined,
 };
 
 /**

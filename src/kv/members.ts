@@ -124,6 +124,11 @@ export interface TimelineRecord {
    * are no `ancestors`: their members may be alive and have newer data, so they must not give way.
    */
   readonly restoredFrom: readonly bigint[];
+  /**
+   * The descendants of `id` that restores into the running cluster have begun, the newest first.
+   * The log goes on in them, so members still compare `id`. Backups name the newest.
+   */
+  readonly restores: readonly bigint[];
 }
 
 /** The current members and the ids of removed ones. */
@@ -285,7 +290,13 @@ export class MemberTable {
   constructor(
     records: readonly Member[],
     commandVersion: number,
-    timeline: TimelineRecord = { id: 0n, origin: 0n, ancestors: [], restoredFrom: [] },
+    timeline: TimelineRecord = {
+      id: 0n,
+      origin: 0n,
+      ancestors: [],
+      restoredFrom: [],
+      restores: [],
+    },
     settings = NO_SETTINGS,
   ) {
     for (const { isRemoved, ...member } of records) {

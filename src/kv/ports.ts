@@ -18,8 +18,9 @@ export interface Revision {
  * | `auth`     | see kv/auth/auth-store.ts     | the same              |
  * | `alarm`    | see kv/alarms.ts              | the same              |
  * | `meta`     | a short name                  | see kv/load.ts        |
+ * | `upload`   | see kv/restore.ts             | the same              |
  */
-export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta';
+export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta' | 'upload';
 
 /** `value` null removes the key. */
 export interface KvWrite {
@@ -38,8 +39,8 @@ export interface KvStore {
   /**
    * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves.
    * `writes` may be millions, and is read once, when the earlier calls are complete. A key of
-   * `revision` may be put only if it does not exist, and removed only if it does. Other keys may
-   * occur once per call.
+   * `revision` or `upload` may be put only if it does not exist, and removed only if it does. Other
+   * keys may occur once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
   /**

@@ -1,5 +1,6 @@
+import { MAX_UNFLUSHED_BYTES } from '../lib/limits.js';
 import { decodeOrRefuse } from './commands.js';
-import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from './state-machine.js';
+import type { KvStateMachine } from './state-machine.js';
 
 /**
  * Applies entries to the state machine of a member that does not run, and flushes it. They need not
@@ -7,19 +8,25 @@ import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from './state-machine.js';
  *
  * @param entries those after `kv.appliedIndex`
  * @param requireVersion throws unless this build can apply commands of that version
+ * @param reopen completes a restore in the store, and opens the state machine again
+ * @returns the state machine with all entries
  */
 export async function replay(
-  kv: KvStateMachine,
+  first: KvStateMachine,
   entries: readonly { readonly index: number; readonly term: number; readonly payload: Buffer }[],
   requireVersion: (commandVersion: number) => void,
-): Promise<void> {
+  reopen: () => Promise<KvStateMachine>,
+): Promise<KvStateMachine> {
+  let kv = first;
   for (const { index, term, payload } of entries) {
     requireVersion(kv.commandVersion);
     const command = payload.length === 0 ? null : decodeOrRefuse(payload);
     if (command === null || command instanceof Error) kv.applyNoop(index, term);
     else kv.beginApply(index, term, command, Infinity);
     while (kv.isApplying) kv.continueApply(Infinity);
-    if (kv.pendingBytes >= MAX_UNFLUSHED_BYTES) await kv.flush();
+    if (kv.isRestoreDue || kv.pendingBytes >= MAX_UNFLUSHED_BYTES) await kv.flush();
+    if (kv.isRestoreDue) kv = await reopen();
   }
   await kv.flush();
+  return kv;
 }

@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { CACHE_BYTES } from '../lib/limits.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { AlarmTable, decodeAlarmRecord } from './alarms.js';
@@ -14,7 +15,7 @@ import { ChangeLog } from './change-log.js';
 import type { Command } from './commands.js';
 import { Compaction } from './compaction.js';
 import { asKvError } from './errors.js';
-import { execute } from './execute.js';
+import { execute, type Tables } from './execute.js';
 import { HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
@@ -22,6 +23,7 @@ import { type MemberRecord, MemberTable, type TimelineRecord } from './members.j
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
+import { RestoreTable } from './restore.js';
 import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
 import type { ClusterSettings } from './settings.js';
@@ -31,20 +33,12 @@ import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
 
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
-  readonly cacheBytes?: number;
+  readonly cacheBytes?: number | undefined;
   /**
    * Called when a read or a write of the store has failed. Returns the error to be thrown instead.
    */
   readonly onDamage?: (error: Error) => Error;
 }
-
-const CACHE_BYTES = 64 * 1024 * 1024;
-
-/**
- * Above this many bytes of applied changes, the caller waits for flush(). Whenever a batch of
- * LevelDB doubles, it is copied in one turn of the event loop, which can take 1 ms for each MiB.
- */
-export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;
 
 /**
  * The replicated state machine: keys with their history, leases, users and roles, alarms and
@@ -66,6 +60,7 @@ export class KvStateMachine {
   readonly #members: MemberTable;
   readonly #auth: AuthStore;
   readonly #alarms: AlarmTable;
+  readonly #tables: Tables;
   #appliedIndex: number;
   #appliedTerm: number;
   /** The applied index in the store. */
@@ -91,7 +86,8 @@ export class KvStateMachine {
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
-    const timeline = { id, origin, ancestors, restoredFrom: state.timelineRestoredFrom };
+    const { timelineRestoredFrom: restoredFrom, timelineRestores: restores } = state;
+    const timeline = { id, origin, ancestors, restoredFrom, restores };
     const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
     const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
@@ -100,7 +96,8 @@ export class KvStateMachine {
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
     const records = new RevisionStore(chunks, state.revision, held, cacheBytes, onDamage);
     const mvcc = new Mvcc(index, records, leases, state.revision, state.compactRevision);
-    return new KvStateMachine(store, state, mvcc, { members, auth, alarms }, onDamage);
+    const restore = new RestoreTable(state.upload, state.timelineRestores, leases);
+    return new KvStateMachine(store, state, mvcc, { members, auth, alarms, restore }, onDamage);
   }
 
   /** The only way to the tables from outside, for tests. No other code may call it. */
@@ -112,11 +109,7 @@ export class KvStateMachine {
     store: KvStore,
     state: StateRecord,
     mvcc: Mvcc,
-    tables: {
-      readonly members: MemberTable;
-      readonly auth: AuthStore;
-      readonly alarms: AlarmTable;
-    },
+    tables: Tables,
     onDamage: (error: Error) => Error,
   ) {
     this.#onDamage = onDamage;
@@ -127,6 +120,7 @@ export class KvStateMachine {
     this.#members = tables.members;
     this.#auth = tables.auth;
     this.#alarms = tables.alarms;
+    this.#tables = tables;
     this.#appliedIndex = this.#flushedIndex = state.appliedIndex;
     this.#appliedTerm = state.appliedTerm;
   }
@@ -177,9 +171,9 @@ export class KvStateMachine {
    * flush().
    */
   get pendingBytes(): number {
-    return (
-      this.#mvcc.records.pendingBytes + this.#mvcc.leases.pendingBytes + this.#auth.pendingBytes
-    );
+    const { records, leases } = this.#mvcc;
+    const { auth, restore } = this.#tables;
+    return records.pendingBytes + leases.pendingBytes + auth.pendingBytes + restore.pendingBytes;
   }
 
   /** The size of all keys with their history. The rest of the store is small in comparison. */
@@ -207,6 +201,11 @@ export class KvStateMachine {
 
   get alarms(): Pick<AlarmTable, 'list' | 'find' | 'has'> {
     return this.#alarms;
+  }
+
+  /** Then no other entry may be applied, and nothing may be read. See RestoreTable. */
+  get isRestoreDue(): boolean {
+    return this.#tables.restore.isDue;
   }
 
   /** Checks the permissions of `caller`; null while authentication is disabled. */
@@ -276,15 +275,7 @@ export class KvStateMachine {
     budget.renew(maxKeys);
     let body: Buffer | Steps<Buffer>;
     try {
-      body = execute(
-        command,
-        { index, term },
-        this.#mvcc,
-        this.#members,
-        this.#auth,
-        this.#alarms,
-        budget,
-      );
+      body = execute(command, { index, term }, this.#mvcc, this.#tables, budget);
     } catch (error) {
       // Nothing has changed: only the steps of a command can fail after a change.
       const refusal = asKvError(error);
@@ -401,6 +392,7 @@ export class KvStateMachine {
       ...this.#mvcc.leases.takeWrites(),
       ...this.#auth.takeWrites(),
       ...this.#alarms.takeWrites(),
+      ...this.#tables.restore.takeWrites(),
     ];
     try {
       await this.#store.write(joined(batch.writes, others, [stateWrite(state)]));
@@ -448,6 +440,8 @@ export class KvStateMachine {
       timelineAncestors: this.timeline.ancestors,
       timelineRestoredFrom: this.timeline.restoredFrom,
       ...this.settings,
+      timelineRestores: this.timeline.restores,
+      upload: this.#tables.restore.upload,
     };
   }
 
@@ -464,6 +458,7 @@ export class KvStateMachine {
   #advance(index: number, term: number): void {
     this.#appliedIndex = index;
     this.#appliedTerm = term;
+    this.#tables.restore.endWithLease();
   }
 }
 

@@ -54,3 +54,11 @@ export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 
 /** bcrypt ignores what is longer. */
 export const MAX_PASSWORD_BYTES = 72;
+
+/** The cache for values. src/config/heap.ts scales this and the next limit in a small container. */
+export const CACHE_BYTES = 64 * 1024 * 1024;
+/**
+ * Above this many bytes of applied changes, a member waits for their flush. Whenever a batch of
+ * LevelDB doubles, it is copied in one turn of the event loop, which can take 1 ms for each MiB.
+ */
+export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;

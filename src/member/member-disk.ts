@@ -1,3 +1,4 @@
+import { completeRestore } from '../backup/format/uploaded.js';
 import { type Backup, backupChunks } from '../backup/format/writer.js';
 import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
@@ -73,6 +74,7 @@ export async function openMemberDisk(
     raftStore.generation,
     await KvStateMachine.open(NO_DATA),
     logger,
+    options.tuning?.cacheBytes,
   );
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {
@@ -150,7 +152,7 @@ export function isDamage(error: unknown): error is DamageError | DamagedStoreErr
 }
 
 /**
- * The state machine with its database. There is one way to replace them, for a member that joins,
+ * The state machine with its database. There is one way to replace both, for a member that joins,
  * lags behind or has damaged data: a snapshot is written to the database of the next generation,
  * and one write of the log (RaftStore.install) switches to it.
  *
@@ -179,6 +181,7 @@ export class KeySpace {
     private generation: number,
     public kv: KvStateMachine,
     private readonly logger: Logger,
+    private readonly cacheBytes?: number,
   ) {}
 
   /**
@@ -276,16 +279,15 @@ export class KeySpace {
     const view = this.#view();
     const { appliedIndex: index, appliedTerm: term } = await loadState(view).catch(this.#rethrow);
     const marker = { index, term, configuration: configurationAt(index) };
-    return {
-      marker,
-      ...this.#stream(view, snapshotChunks(view), (reason) => new SnapshotExpiredError(reason)),
-    };
+    const expired = (reason: string) => new SnapshotExpiredError(reason);
+    const replaced = () => expired('a restore has replaced the data');
+    return { marker, ...this.#stream(view, snapshotChunks(view), expired, replaced) };
   }
 
   /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
   openBackup(recordBytes: number): Chunks {
     const view = this.#view();
-    return this.#stream(view, backupChunks(view, recordBytes), backupExpired);
+    return this.#stream(view, backupChunks(view, recordBytes), backupExpired, unavailable);
   }
 
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
@@ -302,6 +304,12 @@ export class KeySpace {
     await this.close();
     this.generation++;
     await this.disk.remove(this.#otherDatabase);
+    return this.#load().catch(this.#rethrow);
+  }
+
+  /** Like `loadSnapshot`, after a flush that has made a restore due. */
+  async reopen(): Promise<KvStateMachine> {
+    await this.close();
     return this.#load().catch(this.#rethrow);
   }
 
@@ -342,7 +350,9 @@ export class KeySpace {
     this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
       create: false,
     });
-    return KvStateMachine.open(this.#store, { onDamage: (error) => this.#report(error) });
+    await completeRestore(this.#store, this.logger);
+    const onDamage = (error: Error) => this.#report(error);
+    return KvStateMachine.open(this.#store, { onDamage, cacheBytes: this.cacheBytes });
   }
 
   #view(): KvView {
@@ -350,11 +360,15 @@ export class KeySpace {
     return this.#store.view();
   }
 
-  /** @param expired makes the error for the reader of a view that has kept too much */
+  /**
+   * @param expired makes the error for the reader of a view that has kept too much
+   * @param replaced makes the error after the database was closed
+   */
   #stream(
     view: KvView,
     chunks: AsyncGenerator<Buffer, undefined>,
     expired: (reason: string) => Error,
+    replaced: () => Error,
   ): Chunks {
     const store = this.#store;
     if (store === null) throw unavailable();
@@ -364,10 +378,8 @@ export class KeySpace {
       await view.close();
     });
     this.views.add(open);
-    // The installation of a snapshot closes the database with its views. That is no fault of the
-    // disk.
-    const onError = (thrown: unknown) =>
-      this.#rethrow(store === this.#store ? thrown : unavailable());
+    // A snapshot or a restore closes the database with its views. That is no fault of the disk.
+    const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : replaced());
     const nextChunk = async (): Promise<Buffer | null> => {
       if (open.expiry !== null) throw expired(open.expiry);
       open.onRead();

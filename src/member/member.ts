@@ -202,13 +202,13 @@ export class Member implements MemberApi {
 
   /** Differs between clusters bootstrapped or restored with the same flags. 0: none yet. */
   get timelineId(): bigint {
-    return this.incarnations.timeline.id;
+    return this.#keySpace.kv.timeline.restores[0] ?? this.incarnations.timeline.id;
   }
 
   /** The timelines that this one was made from or has replaced, its parent first. */
   get pastTimelines(): bigint[] {
-    const { ancestors, restoredFrom } = this.#keySpace.kv.timeline;
-    return [...ancestors, ...restoredFrom];
+    const { restores, id, ancestors, restoredFrom } = this.#keySpace.kv.timeline;
+    return [...restores, id, ...ancestors, ...restoredFrom].slice(1);
   }
 
   /** Whether some member has the alarm CORRUPT. */

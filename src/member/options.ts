@@ -23,6 +23,8 @@ export interface Tuning {
   readonly flushIntervalMs?: number;
   /** See MAX_UNFLUSHED_BYTES. */
   readonly maxUnflushedBytes?: number;
+  /** See CACHE_BYTES. */
+  readonly cacheBytes?: number;
   /** See MIN_FREED_BYTES. */
   readonly minFreedLogBytes?: number;
   /** See APPLY_STEP_KEYS. */

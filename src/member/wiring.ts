@@ -206,6 +206,7 @@ export function wire(
   function onMembers(command: Command | null): void {
     // They are closed while the key space is damaged.
     if (command === null && !node.status.isStopped) watches.reopen();
+    if (command === null) lessor.onReplaced();
     timeline.save();
     knownMembers.save();
     peerAddresses.refresh();

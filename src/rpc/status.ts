@@ -63,3 +63,6 @@ export const EtcdError = {
   noSpace: 'etcdserver: mvcc: database space exceeded',
   noRootRole: 'etcdserver: root user does not have root role',
 } as const;
+
+/** The text of a write that was not executed, because of `raftkv snapshot restore`. */
+export const RESTORING = 'raftkv: a backup is being restored, try again later';

@@ -1,11 +1,11 @@
 import type { NewIdentity } from '../bootstrap/joining-member.js';
 import { StaticMember } from '../bootstrap/static-member.js';
 import { ConfigError } from '../config/errors.js';
-import { heapLimits } from '../config/heap.js';
+import { containerLimit, heapLimits, MIN_CONTAINER_BYTES } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
-import { MIN_FREE_BYTES } from '../lib/limits.js';
+import { CACHE_BYTES, MAX_UNFLUSHED_BYTES, MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import { Member } from '../member/member.js';
@@ -36,6 +36,10 @@ export async function startMember(
   { directory, identity }: Data,
 ): Promise<Running> {
   const { config, logger, resources, signal, replica, peerTls, secret } = startup;
+  if (containerLimit() < MIN_CONTAINER_BYTES) {
+    const sizes = { limitBytes: containerLimit(), neededBytes: MIN_CONTAINER_BYTES };
+    logger.warn(sizes, 'the memory limit is too low, the member may be killed under load');
+  }
   const failed = new AbortController();
   // A peer can report the end of the member while it is still starting.
   const onRejected = (reason: Rejection): void =>
@@ -115,6 +119,8 @@ function clientBudget(config: ServerConfig, member: Member, logger: Logger): Mem
 }
 
 function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptions {
+  const { keyBytes, bufferScale } = heapLimits();
+  const scaled = (bytes: number) => Math.floor(bufferScale * bytes);
   return {
     ...identity,
     name: config.name,
@@ -131,9 +137,12 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptio
     ...(config.autoCompaction && { autoCompaction: config.autoCompaction }),
     comparison: config.comparison,
     reserveBytes: MIN_FREE_BYTES,
-    maxMemoryBytes: heapLimits().keyBytes,
+    maxMemoryBytes: keyBytes,
+    tuning: { cacheBytes: scaled(CACHE_BYTES), maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES) },
     raft: {
       ...defaultRaftOptions,
+      maxLogBytes: scaled(defaultRaftOptions.maxLogBytes),
+      maxUncommittedBytes: scaled(defaultRaftOptions.maxUncommittedBytes),
       heartbeatIntervalMs: config.heartbeatIntervalMs,
       // As seldom as possible, because each check wakes up an idle process.
       pollIntervalMs: Math.min(

@@ -4,6 +4,7 @@ import { awaitReplacement } from '../bootstrap/damaged-replica.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { readRootPassword } from '../config/credentials.js';
 import { directoriesOf } from '../config/directories.js';
+import { heapLimits } from '../config/heap.js';
 import { openPeerSecret } from '../config/peer-secret.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { SystemClock } from '../lib/clock.js';
@@ -168,7 +169,8 @@ async function openDirectory(
   for (const path of directoriesOf(config)) {
     await waitForDiskSpace(path, logger, signal, makeRoom);
   }
-  return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync });
+  const { bufferScale } = heapLimits();
+  return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync, bufferScale });
 }
 
 /** The module is loaded only when it is used. @throws AuditFileError */

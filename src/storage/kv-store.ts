@@ -21,9 +21,28 @@ import { DamageError } from './errors.js';
  * Everything else follows the newest revisions. So a new file of LevelDB does not overlap those
  * with older revisions, and LevelDB need not rewrite them.
  */
-export const TABLES: readonly Table[] = ['revision', 'alarm', 'auth', 'lease', 'member', 'meta'];
+export const TABLES: readonly Table[] = [
+  'revision',
+  'alarm',
+  'auth',
+  'lease',
+  'member',
+  'meta',
+  'upload',
+];
 const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
+/** Release 0.2.0 lacks the table `upload`, so its sum is stored and sent only if it is not 0. */
+const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
+
+function withAllSums(sums: Buffer): Buffer {
+  return Buffer.concat([sums], TABLES.length * SUM_BYTES);
+}
+
+/** The values of such a table never change. */
+function isAppendOnly(table: Table): boolean {
+  return table === 'revision' || table === 'upload';
+}
 
 export function tableKey(table: Table, key: Buffer): Buffer {
   const prefixed = Buffer.allocUnsafe(1 + key.length);
@@ -33,11 +52,11 @@ export function tableKey(table: Table, key: Buffer): Buffer {
 }
 
 /**
- * What a record adds to the sum of its table. In `revision` values never change, so the key is
+ * What a record adds to the sum of its table. If values never change, the key is
  * enough, and a removal needs no read.
  */
 function summandOf(table: Table, keyChecksum: number, value: Buffer | null): number {
-  const checksum = table === 'revision' || value === null ? keyChecksum : crc32(value, keyChecksum);
+  const checksum = isAppendOnly(table) || value === null ? keyChecksum : crc32(value, keyChecksum);
   // A CRC is linear, so equal changes of many similar records could cancel each other out.
   // Multiplications prevent that.
   const mixed = Math.imul(checksum, 0x9e3779b1);
@@ -57,7 +76,7 @@ class KvReader<Source extends Database | DatabaseView> {
 
   /** The sums of all tables. */
   sums(): Buffer {
-    return this.read(SUMS_KEY) ?? Buffer.alloc(TABLES.length * SUM_BYTES);
+    return this.read(SUMS_KEY) ?? Buffer.alloc(UPLOAD_SUM_AT);
   }
 
   protected read(key: Buffer): Buffer | undefined {
@@ -78,7 +97,7 @@ class KvReader<Source extends Database | DatabaseView> {
 export class KvView extends KvReader<DatabaseView> {
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
     const position = TABLES.indexOf(table);
-    let rest = this.sums().readUInt32BE(position * SUM_BYTES);
+    let rest = withAllSums(this.sums()).readUInt32BE(position * SUM_BYTES);
     for await (const page of this.source.pages({
       gte: Buffer.of(position + 1),
       lt: Buffer.of(position + 2),
@@ -124,8 +143,8 @@ function boundAt(position: bigint): Buffer {
  * The state machine's data in a database.
  *
  * Invariant: the stored sum of each table matches its records, because a batch changes both
- * together. For this the caller must write a key of `revision` only if it is absent, and remove it
- * only if it is present.
+ * together. For this the caller must write a key of `revision` or `upload` only if it is absent,
+ * and remove it only if it is present.
  */
 export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   /** Bytes of all keys and values that were written since the store was opened. */
@@ -216,12 +235,12 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   }
 
   *#operationsOf(writes: Iterable<KvWrite>): Iterable<BatchOperation> {
-    const sums = this.sums();
+    const sums = withAllSums(this.sums());
     for (const { table, key, value } of writes) {
       const prefixed = tableKey(table, key);
       const keyChecksum = crc32(prefixed);
       let change = value ? summandOf(table, keyChecksum, value) : 0;
-      if (table !== 'revision') {
+      if (!isAppendOnly(table)) {
         const replaced = this.read(prefixed);
         if (replaced) change -= summandOf(table, keyChecksum, replaced);
       } else if (value === null) {
@@ -232,6 +251,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
       this.writtenBytes += prefixed.length + (value?.length ?? 0);
       yield { key: prefixed, value: value && seal(value, keyChecksum) };
     }
-    yield { key: SUMS_KEY, value: seal(sums, crc32(SUMS_KEY)) };
+    const stored = sums.readUInt32BE(UPLOAD_SUM_AT) === 0 ? sums.subarray(0, UPLOAD_SUM_AT) : sums;
+    yield { key: SUMS_KEY, value: seal(stored, crc32(SUMS_KEY)) };
   }
 }

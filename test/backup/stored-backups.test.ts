@@ -136,7 +136,10 @@ for (const kind of ['folder', 'bucket']) {
       /^verifying (\S+r42\.db\.age)\n(\w+, \d+, \d+), /.exec(await snapshot('status', location)) ??
       [];
     assert.ok(status);
-    assert.match(await snapshot('restore', location), /all members must restore the same file/);
+    assert.match(
+      await snapshot('restore', location, `--data-dir=${dataDir}`),
+      /all members must restore the same file/,
+    );
     assert.match(await snapshot('restore', newest, `--data-dir=${dataDir}`), /^restored/);
 
     const output = await snapshot('save', location, `--data-dir=${dataDir}`);

@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
+import { heapLimits, MIN_CONTAINER_BYTES } from '../../src/config/heap.js';
 import { DEFAULT_PROGRESS_INTERVAL_MS } from '../../src/api/services/watch.js';
 import { DEFAULT_QUOTA_BYTES } from '../../src/config/groups/maintenance.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
@@ -130,4 +131,14 @@ test('the defaults of the options are those that the simulator and the unit test
   assert.equal(defaults.warningApplyDurationMs, DEFAULT_SLOW_APPLY_MS);
   assert.equal(defaults.authTokenTtlSeconds * 1000, DEFAULT_TOKEN_TTL_MS);
   assert.equal(defaults.watchProgressNotifyIntervalMs, DEFAULT_PROGRESS_INTERVAL_MS);
+});
+
+test('the limits of memory follow a small container, and otherwise the heap', () => {
+  const [MIB, heapMib] = [2 ** 20, 256];
+  const small = heapLimits(MIN_CONTAINER_BYTES, heapMib);
+  const free = heapLimits(Infinity, heapMib);
+  assert.equal(Math.floor(small.keyBytes / MIB), 22);
+  assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
+  assert.deepEqual(heapLimits(2048 * MIB, heapMib), free);
+  assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
 });

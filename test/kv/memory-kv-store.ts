@@ -22,6 +22,7 @@ export class MemoryKvStore implements KvStore {
       auth: new Map(),
       alarm: new Map(),
       meta: new Map(),
+      upload: new Map(),
     };
   }
 
@@ -48,7 +49,7 @@ export class MemoryKvStore implements KvStore {
 
   /** A copy with the state after a crash: without the writes in progress. */
   copy(): MemoryKvStore {
-    const { revision, member, lease, auth, alarm, meta } = this.#tables;
+    const { revision, member, lease, auth, alarm, meta, upload } = this.#tables;
     return new MemoryKvStore({
       revision: new Map(revision),
       member: new Map(member),
@@ -56,6 +57,7 @@ export class MemoryKvStore implements KvStore {
       auth: new Map(auth),
       alarm: new Map(alarm),
       meta: new Map(meta),
+      upload: new Map(upload),
     });
   }
 

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
-import { rm } from 'node:fs/promises';
+import { readFile, rm } from 'node:fs/promises';
 import { test } from 'node:test';
+import { gunzipSync } from 'node:zlib';
+import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../src/kv/alarms.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
@@ -17,6 +19,11 @@ import type { Configuration } from '../../src/raft/messages.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+} from '../../src/rpc/generated/raftkv.status.js';
+import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { readMemberMarker } from '../../src/storage/member-store.js';
 import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
@@ -39,6 +46,7 @@ const options = (clusterId: bigint) => ({
   raft: defaultRaftOptions,
   maxRequestBytes: 1024,
 });
+const CORRUPT_AT_2 = { action: AlarmAction.activate, memberId: 2n, type: AlarmType.corrupt };
 const PARENT = 0x77n;
 const NOW = Date.UTC(2027, 0, 1);
 const RAISED = raisedRevision(0, NOW, silentLogger);
@@ -53,8 +61,8 @@ const repair = (disk: Disk, trigger: RepairTrigger | null, newId = NEW) =>
   });
 
 /**
- * The disk of member 1 of 1, 2 and 3. Its log has a timeline id, a put, and perhaps a change of the
- * members. None of them is applied.
+ * The disk of member 1 of 1, 2 and 3. Its log has a timeline id, a put, an alarm, and perhaps a
+ * change of the members. None of them is applied.
  */
 async function withMember(
   body: (disk: Disk) => Promise<void>,
@@ -66,10 +74,11 @@ async function withMember(
   const entries = [
     entry(1, CommandKind.setTimeline, SetTimeline.encode({ id: PARENT })),
     entry(2, CommandKind.put, PutRequest.encode({ key: 'uncommitted' })),
+    entry(3, CommandKind.alarm, encodeAlarmCommand(CORRUPT_AT_2, false)),
   ];
   if (last) {
     const request = encodeMemberChange(last.change);
-    entries.push(entry(3, CommandKind.changeMember, request, last.configuration));
+    entries.push(entry(4, CommandKind.changeMember, request, last.configuration));
   }
   try {
     const member = await openMemberDisk(options(OLD), disk);
@@ -95,6 +104,7 @@ async function stateOf(disk: Disk) {
     knownMembers: raftStore.knownMembers.map(({ id }) => id),
     timeline: [raftStore.timeline.id, kv.timeline.id, ...kv.timeline.ancestors],
     keys: kv.liveKeys,
+    alarms: kv.alarms.list(),
     isRaised: kv.revision >= RAISED && kv.compactRevision === kv.revision,
   };
 }
@@ -107,6 +117,7 @@ const REPAIRED = {
   knownMembers: [1n],
   timeline: [NEW, NEW, PARENT],
   keys: 1,
+  alarms: [],
   isRaised: true,
 };
 
@@ -222,4 +233,32 @@ test('rejects a removed member, and a data directory without a member', async ()
   const disk = new RecordingDisk(await temporaryDirectory());
   await assert.rejects(repair(disk, 'flag'), /no member has its data in/);
   await rm(disk.path, { recursive: true });
+});
+
+test('a repair completes a restore in the log, and descends from its timeline', async () => {
+  const packed = await readFile(new URL('../backup/etcd-3.4-backup.db.gz', import.meta.url));
+  const data = gunzipSync(packed);
+  const step = (step: Step, more: object) =>
+    [CommandKind.restore, RestoreRequest.encode({ id: 0x99n, step, ...more })] as const;
+  const commands = [
+    ...[1n, 2n, 3n].map(
+      (id) => [CommandKind.publishMember, Member.encode({ id, commandVersion: 5 })] as const,
+    ),
+    step(Step.BEGIN, { sizeBytes: data.length }),
+    step(Step.UPLOAD, { data }),
+    step(Step.FINISH, { nowMs: NOW - 1000 }),
+    [CommandKind.put, PutRequest.encode({ key: 'after the restore' })] as const,
+  ];
+  await withMember(async (disk) => {
+    const member = await openMemberDisk(options(OLD), disk);
+    const entries = commands.map(([kind, request], place) =>
+      makeEntry(4 + place, 5, encodeCommand(kind, 1, 4 + place, request), null),
+    );
+    await member.raftStore.save({ hardState: { currentTerm: 6, votedFor: 2n }, entries });
+    await member.close();
+    await repair(disk, 'command');
+    const { timeline, keys } = await stateOf(disk);
+    assert.deepEqual(timeline, [NEW, NEW, 0x99n, PARENT]);
+    assert.ok(keys > 1);
+  });
 });

@@ -127,3 +127,17 @@ test('a snapshot is accepted only with all its chunks unchanged, and replaces an
   await receive(chunks);
   assert.deepEqual(await withStore(contentOf, 'next'), CONTENT);
 });
+
+test('a snapshot has the blocks of an upload, and without them the sums of 0.2.0', async (t) => {
+  const { disk, withStore } = await sample(t);
+  const sums = await withStore(async (store) => store.sums());
+  await withStore((store) => store.write([change('upload', '0', 'block')]));
+  const writer = await SnapshotWriter.open(disk, 'next');
+  for (const chunk of await withStore(chunksOf)) await writer.write(chunk);
+  await writer.finish();
+  await withStore(async (store) => {
+    assert.deepEqual(await contentOf(store), [...CONTENT, 'upload 0,block']);
+    await store.write([change('upload', '0', null)]);
+    assert.deepEqual([store.sums(), sums.length], [sums, 24]);
+  }, 'next');
+});

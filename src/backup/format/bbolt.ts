@@ -67,24 +67,39 @@ interface Page {
  */
 type Visited = Uint8Array;
 
+export interface ByteSource {
+  readonly sizeBytes: number;
+  /** Copies bytes from `position` on to `target`, from `at` on. Returns their number. */
+  read(target: Buffer, at: number, position: number): number;
+  close(): void;
+}
+
+function openFile(path: string): ByteSource {
+  // Opening a pipe would wait for its writer.
+  if (!statSync(path).isFile()) {
+    throw new SnapshotStreamError('this is no backup: it is not a regular file');
+  }
+  const file = openSync(path, 'r');
+  return {
+    sizeBytes: fstatSync(file).size,
+    read: (target, at, position) => readSync(file, target, at, target.length - at, position),
+    close: () => closeSync(file),
+  };
+}
+
 /**
  * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter.
- * Reads synchronously: pages are small, and only commands that do nothing else read more than a
- * few.
+ * Reads synchronously: pages are small.
  *
  * Everything throws SnapshotStreamError if the file is damaged.
  */
 export class BboltFile {
-  readonly #file: number;
+  readonly #source: ByteSource;
   readonly #meta: Meta;
 
-  /** The file must not change until close(). */
-  constructor(path: string) {
-    // Opening a pipe would wait for its writer.
-    if (!statSync(path).isFile()) {
-      throw new SnapshotStreamError('this is no backup: it is not a regular file');
-    }
-    this.#file = openSync(path, 'r');
+  /** @param source or the path of a file. It must not change until close() */
+  constructor(source: ByteSource | string) {
+    this.#source = typeof source === 'string' ? openFile(source) : source;
     try {
       this.#meta = this.#currentMeta();
     } catch (thrown) {
@@ -94,7 +109,7 @@ export class BboltFile {
   }
 
   close(): void {
-    closeSync(this.#file);
+    this.#source.close();
   }
 
   has(bucket: string): boolean {
@@ -206,7 +221,7 @@ export class BboltFile {
   #read(position: number, length: number): Buffer {
     const bytes = Buffer.allocUnsafe(length);
     for (let at = 0; at < length;) {
-      const count = readSync(this.#file, bytes, at, length - at, position + at);
+      const count = this.#source.read(bytes, at, position + at);
       if (count === 0) throw damaged(`it ends at byte ${position + at}, within a page`);
       at += count;
     }
@@ -215,7 +230,7 @@ export class BboltFile {
 
   #currentMeta(): Meta {
     const metas: Meta[] = [];
-    const { size } = fstatSync(this.#file);
+    const size = this.#source.sizeBytes;
     // The second meta page is at the end of the first, whose size is unknown if the first is
     // damaged.
     for (

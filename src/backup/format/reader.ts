@@ -82,6 +82,12 @@ export const FIRST_ENTRY = { index: 1, term: 1 };
  */
 const MEMORY_TOLERANCE = 1.5;
 
+/** Each write is synced, so it should not be small. A member sends no heartbeats within one. */
+const BATCH_BYTES = 1024 * 1024;
+
+/** About what the store needs for a key besides its name and value. */
+const RECORD_BYTES = 40;
+
 export interface BackupReading {
   /** Accepts a file without the SHA-256 at its end, or with a wrong one. */
   readonly skipHashCheck?: boolean;
@@ -127,6 +133,15 @@ export function inspectBackup(path: string, reading: BackupReading = {}): Promis
   return withBackup(path, reading, (backup) => backup.status());
 }
 
+export interface Census {
+  readonly keys: number;
+  readonly users: number;
+  readonly isAuthEnabled: boolean;
+  /** Estimates: what the keys count against the quota without their history, and their memory. */
+  readonly dataBytes: number;
+  readonly memoryBytes: number;
+}
+
 interface BackupStatus {
   readonly hash: number;
   readonly revision: number;
@@ -149,7 +164,14 @@ export class EtcdBackup {
    */
   readonly #orphans = new StringMap<Revision>();
 
-  constructor(file: BboltFile) {
+  /**
+   * @param leaseMask unless it is 0, each lease gets another id. So no client can renew it, and keep
+   *   keys alive of which it does not know
+   */
+  constructor(
+    file: BboltFile,
+    private readonly leaseMask = 0n,
+  ) {
     this.#file = file;
     if (!file.has('key')) {
       throw new SnapshotStreamError('this is a bbolt database, but not of etcd');
@@ -186,26 +208,41 @@ export class EtcdBackup {
    * @param maxMemoryBytes see MemberOptions
    * @throws ConfigError if the keys need too much memory
    */
-  census(maxMemoryBytes: number) {
-    const isLive = new StringMap<boolean>();
+  census(maxMemoryBytes: number): Census {
+    /** Of each key with its value. 0: it is deleted. */
+    const sizes = new StringMap<number>();
     let keys = 0;
+    let dataBytes = 0;
     let memoryBytes = LEASE_MEMORY_BYTES * this.#count('lease');
     for (const page of this.#file.pages('key')) {
       for (const { kv } of changesOf(page)) {
-        const wasLive = isLive.get(kv.key);
-        isLive.set(kv.key, kv.version > 0);
-        keys += Number(kv.version > 0) - Number(wasLive === true);
-        memoryBytes += wasLive === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
+        const former = sizes.get(kv.key);
+        const size = kv.version > 0 ? kv.key.length + kv.value.length + RECORD_BYTES : 0;
+        sizes.set(kv.key, size);
+        keys += Math.sign(size) - Math.sign(former ?? 0);
+        dataBytes += size - (former ?? 0);
+        memoryBytes += former === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
       }
       if (memoryBytes <= MEMORY_TOLERANCE * maxMemoryBytes) continue;
       throw new ConfigError(
-        `the backup does not fit into the heap: its first ${isLive.size} keys need more than the ` +
+        `the backup does not fit into the heap: its first ${sizes.size} keys need more than the ` +
           `${Math.round(maxMemoryBytes / 2 ** 20)} MiB that keys may have. Nothing was restored. ` +
           'Give each member as much memory as those that wrote it, and raise ' +
           '--max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
       );
     }
-    return { keys, users: this.#count('authUsers'), isAuthEnabled: this.#isAuthEnabled() };
+    const users = this.#count('authUsers');
+    return { keys, users, isAuthEnabled: this.#isAuthEnabled(), dataBytes, memoryBytes };
+  }
+
+  /** Reads all records, as a restore that drops the history does. */
+  verify(): void {
+    for (const _ of this.#records(false));
+  }
+
+  hasLease(id: bigint): boolean {
+    const key = encodeLeaseKey(id);
+    return [...this.#file.pages('lease')].flat().some(([one]) => one.equals(key));
   }
 
   #count(bucket: string): number {
@@ -303,7 +340,7 @@ export class EtcdBackup {
     const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
     const grantIndex = FIRST_ENTRY.index;
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds, owner: '' });
-    return { table: 'lease', key: encodeLeaseKey(id), value: record };
+    return { table: 'lease', key: encodeLeaseKey(masked(id, this.leaseMask)), value: record };
   }
 
   #chunks(changes: readonly Change[]): KvWrite[] {
@@ -313,7 +350,7 @@ export class EtcdBackup {
       else if (this.#orphans.size > 0) this.#orphans.delete(kv.key);
     }
     this.#revisionRecords += changes.length;
-    return chunksOf(changes);
+    return chunksOf(changes, this.leaseMask);
   }
 
   /**
@@ -330,11 +367,12 @@ export class EtcdBackup {
       const changes = changesOf(page);
       if (!changes.some(isOrphan)) continue;
       // A chunk cannot be overwritten, so those of this page are removed first.
-      yield chunksOf(changes).map((write) => ({ ...write, value: null }));
+      yield chunksOf(changes, this.leaseMask).map((write) => ({ ...write, value: null }));
       yield chunksOf(
         changes.map((one) =>
           isOrphan(one) ? { ...one, kv: { ...one.kv, lease: NO_LEASE } } : one,
         ),
+        this.leaseMask,
       );
     }
   }
@@ -462,11 +500,39 @@ function isCount(number: number, max: number): boolean {
   return number >= 1 && number <= max;
 }
 
-function chunksOf(changes: readonly Change[]): KvWrite[] {
+/** Different ids stay different, and only NO_LEASE gives NO_LEASE. */
+function masked(lease: bigint, mask: bigint): bigint {
+  return lease === NO_LEASE || lease === mask ? lease : lease ^ mask;
+}
+
+/** Joins the writes of a backup to batches for the store. */
+export function* inBatches(pages: Iterable<readonly KvWrite[]>): Iterable<KvWrite[]> {
+  const batch: KvWrite[] = [];
+  let batchBytes = 0;
+  for (const writes of pages) {
+    for (const write of writes) {
+      batch.push(write);
+      batchBytes += write.key.length + (write.value?.length ?? 0);
+    }
+    if (batchBytes < BATCH_BYTES) continue;
+    yield batch.splice(0);
+    batchBytes = 0;
+  }
+  yield batch;
+}
+
+function chunksOf(changes: readonly Change[], leaseMask: bigint): KvWrite[] {
   const stored = changes.map(({ main, sub, kv }) => ({
     main,
     sub,
-    kv: encodeKeyValue(kv.key, kv.createRevision, main, kv.version, kv.value, kv.lease),
+    kv: encodeKeyValue(
+      kv.key,
+      kv.createRevision,
+      main,
+      kv.version,
+      kv.value,
+      masked(kv.lease, leaseMask),
+    ),
   }));
   return [...chunkWrites(stored)];
 }

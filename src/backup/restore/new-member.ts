@@ -4,10 +4,8 @@ import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
-import { type EtcdBackup, FIRST_ENTRY } from '../format/reader.js';
+import { type EtcdBackup, FIRST_ENTRY, inBatches } from '../format/reader.js';
 
-/** Each write is synced, so it should not be small. */
-const BATCH_BYTES = 4 * 1024 * 1024;
 /** They are part of the state, which is written with each batch of changes. */
 const MAX_RESTORED_FROM = 8;
 
@@ -61,21 +59,15 @@ async function fill(
   backup: EtcdBackup,
   { members, bumpRevision, restoredFrom = [], onProgress }: RestoreOptions,
 ): Promise<void> {
-  const batch: KvWrite[] = [];
-  let batchBytes = 0;
   let writtenBytes = 0;
   let checksum = 0;
-  for (const writes of backup.writes(bumpRevision === 0)) {
-    for (const write of writes) {
-      batch.push(write);
-      checksum = crc32(write.key, checksum);
-      if (write.value?.length) checksum = crc32(write.value, checksum);
-      batchBytes += write.key.length + (write.value?.length ?? 0);
+  for (const batch of inBatches(backup.writes(bumpRevision === 0))) {
+    for (const { key, value } of batch) {
+      checksum = crc32(key, checksum);
+      if (value?.length) checksum = crc32(value, checksum);
+      writtenBytes += key.length + (value?.length ?? 0);
     }
-    if (batchBytes < BATCH_BYTES) continue;
-    await kv.write(batch.splice(0));
-    writtenBytes += batchBytes;
-    batchBytes = 0;
+    await kv.write(batch);
     onProgress?.(writtenBytes);
   }
   const records = members.map((member): KvWrite => {
@@ -86,7 +78,7 @@ async function fill(
   const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
   const timelineRestoredFrom = restoredFrom.slice(0, MAX_RESTORED_FROM);
   const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom });
-  await kv.write([...batch, ...records, state]);
+  await kv.write([...records, state]);
 }
 
 /** The member removes the compacted revisions from the disk after its start. */

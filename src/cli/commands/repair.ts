@@ -7,7 +7,7 @@ import { defineCommand, type Globals } from '../command.js';
 import { withEndpoint } from '../connect.js';
 import { commandError } from '../failure.js';
 import { toggle, value } from '../flags.js';
-import { linesOfStdin, note, writeOut } from '../stdio.js';
+import { confirm, writeOut } from '../stdio.js';
 
 export const repair = defineCommand({
   usage: 'repair',
@@ -65,7 +65,7 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
   const plan = await planRepair(client, login);
   if (plan.refusal !== '') throw commandError(`nothing was repaired: ${plan.refusal}`);
   await writeOut([consequencesOf(plan)]);
-  if (!isConfirmed) await confirm();
+  if (!isConfirmed) await confirm('repair the cluster', 'nothing was repaired');
   const { clusterId, revision } = await executeRepair(client, login, plan);
   const next = plan.isSelfManaged
     ? 'The other replicas join it by themselves.'
@@ -102,13 +102,4 @@ function consequencesOf(plan: RepairResponse): string {
     );
   }
   return `${lines.join('\n')}\n\n`;
-}
-
-async function confirm(): Promise<void> {
-  note('Type "yes" to repair the cluster:');
-  for await (const line of linesOfStdin()) {
-    if (line.trim() === 'yes') return;
-    break;
-  }
-  throw commandError('nothing was repaired: answer "yes", or use --yes');
 }

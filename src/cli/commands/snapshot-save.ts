@@ -72,7 +72,7 @@ export const save = defineCommand({
 });
 
 /** Returns the path or URL of the backup. @param saveTo writes it to a file, without encryption */
-async function saveAt(
+export async function saveAt(
   location: string,
   keyPath: string,
   signal: AbortSignal,
@@ -108,7 +108,11 @@ async function explained(globals: Globals, work: () => Promise<void>): Promise<v
 }
 
 /** Resolves to the version of the server. */
-async function saveToFile(globals: Globals, path: string, signal: AbortSignal): Promise<string> {
+export async function saveToFile(
+  globals: Globals,
+  path: string,
+  signal: AbortSignal,
+): Promise<string> {
   requireDirectoryOf(path);
   const { verifyBackup } = await import('../../backup/restore/manual.js');
   let version = '';

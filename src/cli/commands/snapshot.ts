@@ -80,39 +80,56 @@ const status = defineCommand({
   },
 });
 
+/** Any of these makes `snapshot restore` create a data directory. */
+const directoryFlags = {
+  'data-dir': value('path to the data directory to create; default with --name: <name>.raftkv'),
+  'wal-dir': value('path to a separate directory for the Raft log; default: in --data-dir'),
+  name: value('name of the member', 'default'),
+  'initial-cluster': value(
+    'peer URLs of all members of the new cluster',
+    'default=http://localhost:2380',
+  ),
+  'initial-cluster-token': value('cluster token of the new cluster', 'etcd-cluster'),
+  'initial-advertise-peer-urls': value('peer URLs of the member', 'http://localhost:2380'),
+  'bump-revision': integer('how much to increase the latest revision', 0),
+  'mark-compacted': toggle('mark the latest revision as compacted; required with --bump-revision'),
+};
+
 const restore = defineCommand({
   usage: 'snapshot restore <location>',
   description:
-    'Restores a snapshot of raftkv or etcd, from a file or s3://BUCKET/KEY, ' +
-    'to a new or empty data directory. ' +
-    'Run it once for each member of the new cluster, with the same ' +
-    'file and --initial-cluster. Then start the members with the same options. ' +
-    'Stop all old members first. `raftkv server --restore-from` does all this in one step.',
+    'Replaces the data of the running cluster by a snapshot of raftkv or etcd, from a file or ' +
+    's3://BUCKET/KEY. Of a folder or of s3://BUCKET/PREFIX/, it takes the newest backup. ' +
+    'It says what is lost, asks, and first saves the present state. ' +
+    'With --data-dir or another flag of a member, it creates a data directory instead, as ' +
+    'etcdutl does: run it for each member of a new cluster, with the same file and ' +
+    '--initial-cluster.',
   flags: {
-    'data-dir': value('path to the data directory; default: <name>.raftkv'),
-    'wal-dir': value('path to a separate directory for the Raft log; default: in --data-dir'),
-    name: value('name of the member', 'default'),
-    'initial-cluster': value(
-      'peer URLs of all members of the new cluster',
-      'default=http://localhost:2380',
-    ),
-    'initial-cluster-token': value('cluster token of the new cluster', 'etcd-cluster'),
-    'initial-advertise-peer-urls': value('peer URLs of the member', 'http://localhost:2380'),
-    'bump-revision': integer('how much to increase the latest revision', 0),
-    'mark-compacted': toggle(
-      'mark the latest revision as compacted; required with --bump-revision',
-    ),
-    'skip-hash-check': skipHashCheck,
+    yes: toggle('do not ask'),
+    'save-to': value('where to save the present state; default: beside the snapshot'),
     'backup-key-file': keyFile,
+    'skip-hash-check': skipHashCheck,
+    ...directoryFlags,
   },
   examples: [
+    'raftkv snapshot restore backup.db --endpoints h1:2379,h2:2379,h3:2379',
     'raftkv snapshot restore backup.db --name n1 --data-dir n1 --initial-cluster ' +
       'n1=http://h1:2380,n2=http://h2:2380,n3=http://h3:2380 --initial-advertise-peer-urls ' +
       'http://h1:2380',
-    'raftkv snapshot restore backup.db --bump-revision 1000000000 --mark-compacted  # for ' +
-      'clients that store revisions: their caches and watches start again',
+    'raftkv snapshot restore backup.db --data-dir n1 --bump-revision 1000000000 ' +
+      '--mark-compacted  # for clients that store revisions: their caches and watches start again',
   ],
-  async run({ args: [backup = ''], flags }) {
+  async run({ args: [backup = ''], flags, given, globals }) {
+    if (!Object.keys(directoryFlags).some((name) => given.has(name))) {
+      const { restoreRunning } = await import('./snapshot-restore.js');
+      return restoreRunning(backup, {
+        globals,
+        keyPath: flags['backup-key-file'],
+        saveTo: flags['save-to'],
+        skipHashCheck: flags['skip-hash-check'],
+        isConfirmed: flags.yes,
+      });
+    }
     const { name } = flags;
     const dataDir = flags['data-dir'] || `${name}.raftkv`;
     const walDir = flags['wal-dir'] || null;

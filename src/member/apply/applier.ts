@@ -7,11 +7,14 @@ import {
   decodeOrRefuse,
 } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
+import { restoreRefused } from '../../kv/restore.js';
 import type { ApplyOutcome } from '../../kv/results.js';
-import { type KvStateMachine, MAX_UNFLUSHED_BYTES } from '../../kv/state-machine.js';
+import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Steps } from '../../kv/steps.js';
+import { EMPTY_BODY } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
 import { MEMBER } from '../../lib/fair-queue.js';
+import { MAX_UNFLUSHED_BYTES } from '../../lib/limits.js';
 import { LimitedLog } from '../../lib/logger.js';
 import type { TurnScheduler } from '../../lib/turn-scheduler.js';
 import type {
@@ -40,7 +43,7 @@ const APPLY_STEP_KEYS = 5000;
 export interface ApplierEvents {
   /**
    * Called after each command that has changed the members or their settings. The argument is null
-   * after a snapshot was installed.
+   * after a snapshot was installed, or a backup restored.
    */
   onMembers(command: Command | null): void;
   /** Called after each command that may have set the id of the timeline. */
@@ -112,8 +115,9 @@ export class Applier implements StateMachine {
     else run(this.kv);
   }
 
+  /** The last step of a restore counts only when the data are replaced. */
   get lastApplied(): LogIndex {
-    return this.keySpace.damage?.index ?? this.kv.appliedIndex;
+    return this.keySpace.damage?.index ?? this.kv.appliedIndex - Number(this.kv.isRestoreDue);
   }
 
   get isWatched(): boolean {
@@ -132,6 +136,7 @@ export class Applier implements StateMachine {
     for (let next = 0; next < entries.length;) {
       const version = this.#commandVersion;
       next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
+      if (this.kv.isRestoreDue) await this.#restore(entries[next - 1] as LogEntry);
       // After a crash, the old version would permit the proofs of 0.2.0 again.
       if (this.#mustFlush || this.#commandVersion !== version) await this.flush();
     }
@@ -154,7 +159,7 @@ export class Applier implements StateMachine {
       const entry = entries[next++] as LogEntry;
       const isLarge = !this.#beginOne(entry);
       if (isLarge) yield* this.#continueOne(entry);
-      const hasPaused = isLarge || this.watches.isNotifying;
+      const hasPaused = isLarge || this.watches.isNotifying || this.kv.isRestoreDue;
       while (this.watches.isNotifying) {
         this.waiters.onApplied(this.kv.appliedIndex);
         yield;
@@ -162,7 +167,7 @@ export class Applier implements StateMachine {
       }
       mustReturn = next === entries.length || hasPaused || this.#mustFlush || this.scheduler.isOver;
     }
-    this.waiters.onApplied(this.kv.appliedIndex);
+    this.waiters.onApplied(this.lastApplied);
     return next;
   }
 
@@ -183,7 +188,8 @@ export class Applier implements StateMachine {
       return true;
     }
     const outcome = this.kv.beginApply(entry.index, entry.term, command, this.applyStepKeys);
-    if (outcome !== null) this.#onApplied(entry, command, outcome);
+    if (this.kv.isRestoreDue) this.#holdReads();
+    else if (outcome !== null) this.#onApplied(entry, command, outcome);
     return outcome !== null;
   }
 
@@ -269,10 +275,9 @@ export class Applier implements StateMachine {
 
   installSnapshot(marker: SnapshotMarker): Promise<void> {
     return this.#inOrder(async () => {
-      this.#waitingReads = [];
-      this.watches.onInstalling();
-      this.kv.close();
-      try {
+      this.#holdReads();
+      await this.#replace(async () => {
+        this.kv.close();
         const installed = await this.keySpace.loadSnapshot();
         if (installed.appliedIndex !== marker.index) {
           throw new Error(
@@ -280,24 +285,55 @@ export class Applier implements StateMachine {
               `its marker says ${marker.index}`,
           );
         }
-        installed.leases.onGranted = this.kv.leases.onGranted;
-        installed.auth.listener = this.kv.auth.listener;
-        this.keySpace.kv = installed;
-        this.keySpace.damage = null;
         this.pending.onSnapshot();
-        this.watches.onInstalled(installed);
-        // A skipped entry may have revoked any of them.
-        installed.auth.listener?.onTokensRevoked(null);
-        installed.auth.listener?.onChanged();
-      } finally {
-        const waiting = this.#waitingReads;
-        this.#waitingReads = null;
-        for (const run of waiting) run(this.kv); // after a failure the closed store rejects them
-      }
-      this.waiters.onApplied(this.kv.appliedIndex);
-      this.events.onMembers(null);
-      this.#checkCommandVersion();
+        return installed;
+      });
     });
+  }
+
+  /** Replaces the data by the uploaded backup, and then ends the command that has asked for it. */
+  async #restore(entry: LogEntry): Promise<void> {
+    const { revision: formerRevision } = this.kv;
+    await this.#inOrder(() =>
+      this.#replace(async () => {
+        await this.kv.flush();
+        this.kv.close();
+        return this.keySpace.reopen();
+      }),
+    );
+    const { revision } = this.kv;
+    const outcome =
+      revision > formerRevision
+        ? { revision, body: EMPTY_BODY }
+        : restoreRefused('the backup is invalid; see the log of a member');
+    this.pending.onApplied(entry, decodeCommand(entry.payload), outcome);
+  }
+
+  #holdReads(): void {
+    this.#waitingReads = [];
+    this.watches.onInstalling();
+  }
+
+  /** Replaces the state machine, and then runs the reads that were held. */
+  async #replace(load: () => Promise<KvStateMachine>): Promise<void> {
+    try {
+      const installed = await load();
+      installed.leases.onGranted = this.kv.leases.onGranted;
+      installed.auth.listener = this.kv.auth.listener;
+      this.keySpace.kv = installed;
+      this.keySpace.damage = null;
+      this.watches.onInstalled(installed);
+      // A skipped entry may have revoked any of them.
+      installed.auth.listener?.onTokensRevoked(null);
+      installed.auth.listener?.onChanged();
+    } finally {
+      const waiting = this.#waitingReads ?? [];
+      this.#waitingReads = null;
+      for (const run of waiting) run(this.kv); // after a failure the closed store rejects them
+    }
+    this.waiters.onApplied(this.kv.appliedIndex);
+    this.events.onMembers(null);
+    this.#checkCommandVersion();
   }
 
   #inOrder<T>(step: () => Promise<T>): Promise<T> {

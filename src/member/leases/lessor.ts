@@ -49,6 +49,11 @@ export class Lessor {
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
+  /** Called after the leases were replaced. A leader then starts the time of all. */
+  onReplaced(): void {
+    this.#term = 0;
+  }
+
   /** Ends expired leases, and records the time of others. Called periodically. */
   step(): void {
     const now = this.context.clock.now();

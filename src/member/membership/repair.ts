@@ -3,6 +3,7 @@
  * which it is the only member (docs/decisions/0036). This happens before the member starts.
  * `raftkv repair` restarts a member for it, after the checks in lost-majority.ts.
  */
+import { encodeAlarmKey } from '../../kv/alarms.js';
 import { loadState, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, encodeTombstone } from '../../kv/members.js';
 import type { KvWrite } from '../../kv/ports.js';
@@ -154,12 +155,11 @@ async function beginTimeline(
   timelineId: bigint,
   { wallClock, logger }: RepairParts,
 ): Promise<number> {
-  const { kv } = keySpace;
-  const unapplied = loaded.entries.filter(({ index }) => index > kv.appliedIndex);
-  await replay(kv, unapplied, requireSupported);
+  const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
+  const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
 
   const revision = raisedRevision(kv.revision, wallClock(), logger);
-  const timelineAncestors = [kv.timeline.id, ...kv.timeline.ancestors]
+  const timelineAncestors = [...kv.timeline.restores, kv.timeline.id, ...kv.timeline.ancestors]
     .filter((id) => id !== 0n && id !== timelineId)
     .slice(0, MAX_ANCESTORS);
   const members = kv.members().map((member) => ({ ...member, isLearner: false }));
@@ -167,9 +167,15 @@ async function beginTimeline(
     const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
     return { table: 'member', key: encodeMemberKey(member.id), value };
   });
-  const changes = { revision, compactRevision: revision, timelineId, timelineAncestors };
+  // The alarms of the other members would refuse writes for ever.
+  const alarms = kv.alarms
+    .list()
+    .filter((alarm) => alarm.memberId !== memberId)
+    .map((alarm): KvWrite => ({ table: 'alarm', key: encodeAlarmKey(alarm), value: null }));
+  const timeline = { timelineId, timelineAncestors, timelineRestores: [] };
+  const changes = { revision, compactRevision: revision, ...timeline };
   await keySpace.withStore(async (store) =>
-    store.write([...records, stateWrite({ ...(await loadState(store)), ...changes })]),
+    store.write([...records, ...alarms, stateWrite({ ...(await loadState(store)), ...changes })]),
   );
 
   const configuration = { voters: [memberId], learners: [] };

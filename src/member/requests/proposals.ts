@@ -189,14 +189,15 @@ function refusal(error: Error): MemberError {
 /** etcd measures a request with its envelope and request id. */
 const PROPOSAL_ENVELOPE_BYTES = 18;
 /**
- * Commands that members propose themselves. `maxRequestBytes` does not apply: a small limit would
- * keep leases from expiring.
+ * Commands whose size no client chooses. `maxRequestBytes` does not apply: a small limit would keep
+ * leases from expiring, and backups from being restored.
  */
 export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
   CommandKind.publishMember,
   CommandKind.setTimeline,
   CommandKind.leaseExpire,
   CommandKind.leaseCheckpoint,
+  CommandKind.restore,
   CommandKind.alarm,
 ]);
 

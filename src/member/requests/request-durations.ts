@@ -17,6 +17,7 @@ const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, stri
   [CommandKind.leaseExpire]: 'LeaseRevoke',
   [CommandKind.leaseCheckpoint]: 'LeaseCheckpoint',
   [CommandKind.alarm]: 'Alarm',
+  [CommandKind.restore]: 'Restore',
   [CommandKind.changeMember]: 'ConfChange',
   [CommandKind.setVoterCount]: 'ConfChange',
 };

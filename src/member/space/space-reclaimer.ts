@@ -61,12 +61,9 @@ export class SpaceReclaimer {
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
     const hasGarbage = await this.#hasGarbage();
-    if (
-      hasGarbage &&
-      !(await this.#inTurn((store) => this.#rewriteParts(store, MIN_GARBAGE_PART)))
-    ) {
-      return false;
-    }
+    // A restore leaves the removed blocks of its backup behind.
+    const isRestored = this.#done?.kv !== kv && kv.timeline.restores.length > 0;
+    if (hasGarbage && !(await this.#rewrite(MIN_GARBAGE_PART, isRestored))) return false;
     this.#done = { kv, compaction };
     return hasGarbage;
   }
@@ -86,12 +83,15 @@ export class SpaceReclaimer {
 
   /** Rewrites everything. Rejects with KV_NO_SPACE if the disk has too little free space for it. */
   async defragment(): Promise<void> {
-    const hadSpace = await this.#inTurn(
+    if (!(await this.#rewrite(-Infinity, true))) throw noSpace();
+  }
+
+  #rewrite(minGarbagePart: number, withOtherTables: boolean): Promise<boolean> {
+    return this.#inTurn(
       async (store) =>
-        (await this.#rewriteParts(store, -Infinity)) &&
-        this.#runStep(store, () => store.compactOtherTables()),
+        (await this.#rewriteParts(store, minGarbagePart)) &&
+        (!withOtherTables || this.#runStep(store, () => store.compactOtherTables())),
     );
-    if (!hadSpace) throw noSpace();
   }
 
   /** One pass at a time. A pass resolves to false if it ended for lack of free space. */

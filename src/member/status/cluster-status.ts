@@ -134,7 +134,7 @@ export class StatusReporter {
 
   /** The status of this member with the details that the web console shows. */
   describe(): MemberStatus {
-    const { clock, consensus, kv, quotaBytes = 0 } = this.context;
+    const { clock, consensus, kv, quotaBytes = 0, maxMemoryBytes = 0 } = this.context;
     const status = this.status();
     const now = clock.now();
     const { freeBytes } = this.usage;
@@ -144,6 +144,7 @@ export class StatusReporter {
       leaderId: status.leaderId ?? 0n,
       appliedIndex: status.lastApplied,
       quotaBytes,
+      maxMemoryBytes: Math.floor(maxMemoryBytes),
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),

@@ -66,6 +66,8 @@ export interface DirectoryOptions {
   readonly logDir?: string | null;
   /** False with `--unsafe-no-fsync`. */
   readonly isSynced?: boolean;
+  /** The factor for the sizes of the write buffers. Default: 1. */
+  readonly bufferScale?: number;
 }
 
 /** A data directory that is locked by this process. */
@@ -85,7 +87,7 @@ export async function openDataDirectory(
   path: string,
   options: DirectoryOptions = {},
 ): Promise<DataDirectory> {
-  const disk = new LevelDisk(path, options.logDir ?? path, options.isSynced);
+  const disk = new LevelDisk(path, options.logDir ?? path, options.isSynced, options.bufferScale);
   const unlocks: (() => Promise<void>)[] = [];
   const close = async () => {
     for (const unlock of unlocks.splice(0)) await unlock();
@@ -113,6 +115,7 @@ export class LevelDisk implements Disk {
     readonly path: string,
     readonly logDir = path,
     private readonly isSynced = true,
+    private readonly bufferScale = 1,
   ) {}
 
   locationOf(name: string): string {
@@ -124,10 +127,11 @@ export class LevelDisk implements Disk {
     const isLog = isRaftDatabase(name);
     const open = async (): Promise<BufferLevel> => {
       const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
+      const bufferBytes = isLog ? tuning.writeBufferSize : varied(tuning.writeBufferSize);
       const level = new Level<Buffer, Buffer>(location, {
         ...COMMON,
         ...tuning,
-        writeBufferSize: isLog ? tuning.writeBufferSize : varied(tuning.writeBufferSize),
+        writeBufferSize: Math.floor(this.bufferScale * bufferBytes),
         createIfMissing: create,
       });
       await level.open();

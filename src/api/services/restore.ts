@@ -1,0 +1,37 @@
+import { CommandKind } from '../../kv/commands.js';
+import type { KvResult } from '../../kv/results.js';
+import type { Logger } from '../../lib/logger.js';
+import { type MemberApi, promised, type RequestContext } from '../../member/api.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+  RestoreResponse,
+  RestoreService,
+} from '../../rpc/generated/raftkv.status.js';
+import type { ServiceTable } from '../../rpc/handlers.js';
+import { unary } from './handler.js';
+
+/** raftkv.status.Restore. src/kv/restore.ts executes the steps. */
+export function restoreService(
+  member: MemberApi,
+  logger: Logger,
+  unixSeconds: () => number,
+): ServiceTable {
+  const propose = async (request: RestoreRequest, call: RequestContext) => {
+    const command = RestoreRequest.encode({ ...request, nowMs: 1000 * unixSeconds() });
+    const { revision } = await promised<KvResult>((done) =>
+      member.propose(CommandKind.restore, command, call, done),
+    );
+    return RestoreResponse.encode({ revision });
+  };
+  return {
+    unary: new Map([
+      unary(RestoreService.Restore, logger, propose),
+      // The audit log omits this method, so it must not do the other steps.
+      unary(RestoreService.Upload, logger, (request, call) =>
+        propose({ ...request, step: Step.UPLOAD }, call),
+      ),
+    ]),
+    streams: new Map(),
+  };
+}

@@ -1,0 +1,143 @@
+/*
+ * The last step of a restore into a running cluster. Every member does it with its own copy of the
+ * backup, and all must get the same result (src/kv/restore.ts, docs/decisions/0041).
+ */
+import {
+  AuthSettings,
+  AuthStore,
+  decodeAuthRecord,
+  ROOT,
+  SETTINGS_KEY,
+  userKey,
+} from '../../kv/auth/auth-store.js';
+import { encodeLeaseKey } from '../../kv/lease-table.js';
+import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
+import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
+import { raisedRevision } from '../../kv/raise-revision.js';
+import { BLOCK_BYTES, blockKey, removalsOf } from '../../kv/restore.js';
+import { formatId } from '../../lib/ids.js';
+import type { Logger } from '../../lib/logger.js';
+import type { Upload } from '../../rpc/generated/raftkv.store.js';
+import { MalformedMessageError } from '../../rpc/wire.js';
+import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
+import { BboltFile, type ByteSource } from './bbolt.js';
+import { EtcdBackup, inBatches } from './reader.js';
+
+/** They are part of the state, which is written with each batch of changes. */
+const MAX_RESTORES = 8;
+
+/**
+ * If a restore is due, replaces the keys, leases, users and alarms in the store by those of the
+ * uploaded backup. An invalid backup replaces nothing. Call it before the state machine is opened.
+ *
+ * The upload stays until the last write. So after a crash, the next call begins again.
+ */
+export async function completeRestore(store: KvStore, logger: Logger): Promise<void> {
+  const { upload, ...rest } = await loadState(store);
+  if (upload === undefined || upload.finishedMs === 0) return;
+  const state = { ...rest, upload: undefined };
+  const open = () => new EtcdBackup(new BboltFile(sourceOf(store, upload)), upload.id);
+  const problem = await problemOf(store, open);
+  if (problem !== null) {
+    const lease: KvWrite = { table: 'lease', key: encodeLeaseKey(upload.id), value: null };
+    await store.write([lease, ...removalsOf(upload), stateWrite(state)]);
+    return logger.error({ reason: problem }, 'did not restore an invalid backup');
+  }
+
+  logger.info({ sizeBytes: upload.sizeBytes }, 'replacing the data by those of a backup');
+  for (const table of ['revision', 'lease', 'alarm'] as const) await clear(store, table);
+  const backup = open();
+  const authWrites: KvWrite[] = [];
+  for (const batch of inBatches(backup.writes(false))) {
+    for (const write of batch) if (write.table === 'auth') authWrites.push(write);
+    await store.write(batch.filter(({ table }) => table !== 'auth'));
+  }
+  const restored = restoredState(state, backup, upload, logger);
+  const auth = await mergedAuth(store, authWrites);
+  await store.write([...auth, ...removalsOf(upload), stateWrite(restored)]);
+  const fields = {
+    timelineId: formatId(upload.id),
+    backupRevision: backup.revision,
+    formerRevision: state.revision,
+    revision: restored.revision,
+  };
+  logger.warn(fields, 'restored a backup, all changes after it are lost');
+}
+
+/** Reads all records of the backup. Null if they are valid. */
+async function problemOf(store: KvStore, open: () => EtcdBackup): Promise<string | null> {
+  try {
+    // The empty writes give the event loop its turns.
+    for (const _ of inBatches(open().writes(false))) await store.write([]);
+    return null;
+  } catch (thrown) {
+    const kinds = [SnapshotStreamError, MalformedMessageError, NewerFormatError];
+    if (!kinds.some((kind) => thrown instanceof kind)) throw thrown;
+    return (thrown as Error).message;
+  }
+}
+
+async function clear(store: KvStore, table: Table): Promise<void> {
+  for await (const page of store.scan(table)) {
+    await store.write(page.map(([key]) => ({ table, key, value: null })));
+  }
+}
+
+function restoredState(
+  state: StateRecord,
+  backup: EtcdBackup,
+  { id, finishedMs }: Upload,
+  logger: Logger,
+): StateRecord {
+  const { revisionRecords, finishedCompactRevision } = backup.state();
+  const revision = raisedRevision(Math.max(state.revision, backup.revision), finishedMs, logger);
+  return {
+    ...state,
+    revision,
+    compactRevision: revision,
+    finishedCompactRevision,
+    revisionRecords,
+    timelineRestores: [id, ...state.timelineRestores].slice(0, MAX_RESTORES),
+  };
+}
+
+/**
+ * The changes that give the store the users and roles of the backup. But a restore neither opens
+ * the store nor locks its administrators out: enabled authentication stays so, with the present
+ * users of the role root. The auth revision rises, so that signed tokens become old.
+ */
+async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise<KvWrite[]> {
+  const present = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
+  const removals = await loadTable<KvWrite>(store, 'auth', (key) => ({
+    table: 'auth',
+    key,
+    value: null,
+  }));
+  const nameOf = (key: Buffer) => key.toString('latin1');
+  const writes = new Map([...removals, ...restored].map((write) => [nameOf(write.key), write]));
+  for (const user of present.isEnabled ? present.userNames() : []) {
+    if (present.hasRole(user, ROOT)) writes.delete(nameOf(userKey(user)));
+  }
+  const former = AuthSettings.decode(writes.get(nameOf(SETTINGS_KEY))?.value as Buffer);
+  const value = AuthSettings.encode({
+    isEnabled: present.isEnabled || former.isEnabled,
+    revision: Math.max(present.revision, former.revision) + 1,
+  });
+  writes.set(nameOf(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });
+  return [...writes.values()];
+}
+
+function sourceOf(store: KvStore, { sizeBytes }: Upload): ByteSource {
+  let last: { readonly block: number; readonly bytes: Buffer | undefined } | undefined;
+  return {
+    sizeBytes,
+    read(target, at, position) {
+      if (position >= sizeBytes) return 0;
+      const block = Math.floor(position / BLOCK_BYTES);
+      if (last?.block !== block) last = { block, bytes: store.get('upload', blockKey(block)) };
+      if (!last.bytes) throw new DamageError('the uploaded backup', `block ${block} is missing`);
+      return last.bytes.copy(target, at, position % BLOCK_BYTES);
+    },
+    close() {},
+  };
+}

@@ -1,0 +1,190 @@
+/* `raftkv snapshot restore` into a running cluster (docs/decisions/0041). */
+import { randomInt } from 'node:crypto';
+import { open, stat } from 'node:fs/promises';
+import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
+import { stampOf } from '../../backup/names.js';
+import type { Client } from '../../client/client.js';
+import { ClientError } from '../../client/errors.js';
+import { PART_BYTES, restoreCluster } from '../../client/restore.js';
+import { SystemClock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import { formatId, formatPaddedId } from '../../lib/ids.js';
+import { MIN_FREE_BYTES } from '../../lib/limits.js';
+import { AuthService } from '../../rpc/generated/etcdserverpb.js';
+import { ClusterStatusService, type DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import { findBackup, openLocation, withLocalFile } from '../backups.js';
+import type { Globals } from '../command.js';
+import { withClient } from '../connect.js';
+import { commandError, explain } from '../failure.js';
+import { humanBytes } from '../print.js';
+import { interruption } from '../processes.js';
+import { withProgress } from '../progress.js';
+import { confirm, writeOut } from '../stdio.js';
+import { saveAt, saveToFile } from './snapshot-save.js';
+
+/** On each disk: the uploaded file, its records, and what LevelDB rewrites. */
+const COPIES = 3;
+/** A member that lags behind may send a state from before the writes were stopped. */
+const MAX_SAVES = 3;
+
+export interface RunningRestore extends BackupReading {
+  readonly globals: Globals;
+  readonly keyPath: string;
+  /** Empty: beside the backup. */
+  readonly saveTo: string;
+  readonly isConfirmed: boolean;
+}
+
+/** A verified backup in a local file. */
+interface Backup extends Census {
+  readonly location: string;
+  readonly path: string;
+  readonly sizeBytes: number;
+  readonly revision: number;
+}
+
+export async function restoreRunning(location: string, options: RunningRestore): Promise<void> {
+  const { store, name } = await openLocation(location, options.keyPath);
+  const file = await findBackup(store, name);
+  const saved = `before-restore-${stampOf(Date.now())}.db${store.suffix}`;
+  const saveTo = options.saveTo || store.locationOf(saved);
+  await withClient(options.globals, async (client) => {
+    const { members } = await client.call(ClusterStatusService.Members, {}).catch(withAdvice);
+    let hasBegun = false;
+    const restore = async (path: string): Promise<void> => {
+      const backup = await inspect(path, store.locationOf(file.name), options);
+      const shortage = members.map((member) => shortageOf(member, backup)).find(Boolean);
+      if (shortage) throw commandError(`nothing was restored: ${shortage}`);
+      await writeOut([await consequencesOf(client, members, backup, saveTo)]);
+      if (!options.isConfirmed) await confirm('restore the backup', 'nothing was restored');
+      hasBegun = true;
+      await execute(client, backup, { ...options, saveTo });
+    };
+    await withLocalFile(store, file, restore, () => hasBegun);
+  });
+}
+
+/** The usual advice, to start a new cluster, would mislead here. */
+function withAdvice(thrown: unknown): never {
+  if (!(thrown instanceof ClientError) || thrown.code !== 'CLIENT_UNREACHABLE') throw thrown;
+  throw commandError(
+    `${thrown.message}; set --endpoints to the running cluster. ` +
+      'Without one, use `raftkv server --restore-from`, or add --data-dir',
+  );
+}
+
+async function inspect(path: string, location: string, reading: BackupReading): Promise<Backup> {
+  const { size: sizeBytes } = await stat(path);
+  return withBackup(path, reading, (backup) => {
+    backup.verify();
+    return { ...backup.census(Infinity), location, path, sizeBytes, revision: backup.revision };
+  });
+}
+
+/** Why the backup does not fit into a member. Null if it does, or the member does not answer. */
+function shortageOf({ name, status }: DescribedMember, backup: Backup): string | null {
+  if (status === undefined) return null;
+  const { quotaBytes, maxMemoryBytes, freeDiskBytes } = status;
+  const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
+  const shortage = (what: string, needed: number, limit: number, remedy: string) =>
+    limit <= 0 || needed < limit
+      ? null
+      : `the backup needs ${humanBytes(needed)} of ${what}, and ${name} has ` +
+        `${humanBytes(limit)}; ${remedy}`;
+  return (
+    shortage('the quota', backup.dataBytes, quotaBytes, 'raise --quota-backend-bytes') ??
+    shortage('memory for keys', backup.memoryBytes, maxMemoryBytes, 'give it more memory') ??
+    shortage('free disk space', diskBytes, freeDiskBytes, 'make room on its disk')
+  );
+}
+
+async function consequencesOf(
+  client: Client,
+  members: readonly DescribedMember[],
+  backup: Backup,
+  saveTo: string,
+): Promise<string> {
+  const { header, enabled } = await client.call(AuthService.AuthStatus, {});
+  const keys = members.find(({ id }) => id === header.memberId)?.status?.keys ?? 0;
+  const names = (some: readonly DescribedMember[]) =>
+    some.map(({ id, name }) => name || formatId(id)).join(', ');
+  const silent = members.filter(({ status }) => status === undefined);
+  const lines = [
+    `Cluster ${formatPaddedId(header.clusterId)} (${names(members)}) has ${keys} keys, ` +
+      `at revision ${header.revision}.`,
+    `${backup.location} has ${backup.keys} keys and ${backup.users} users, ` +
+      `at revision ${backup.revision}.`,
+    '',
+    '- The backup replaces all keys, leases, users and roles. All changes after it are lost.',
+    `- The present state is first saved at ${saveTo}.`,
+    '- Writes are refused until the restore ends.',
+    '- All leases and locks of the clients end. A lock can be granted again while its owner still',
+    '  uses it. The new fencing tokens are higher. Watches end as compacted.',
+  ];
+  if (enabled) {
+    lines.push('- Authentication stays enabled. Users with the role root stay as they are now.');
+  } else if (backup.isAuthEnabled) {
+    lines.push('- The backup enables authentication. You then need one of its users.');
+  }
+  if (silent.length > 0) {
+    lines.push(`- These members do not answer, and follow when they return: ${names(silent)}.`);
+  }
+  return `${lines.join('\n')}\n\n`;
+}
+
+async function execute(client: Client, backup: Backup, options: RunningRestore): Promise<void> {
+  const id = BigInt(randomInt(1, 2 ** 48));
+  const signal = interruption();
+  const file = await open(backup.path);
+  let outcome = 'nothing was restored';
+  let saved = '';
+  try {
+    const revision = await withProgress('Restoring', (report) =>
+      restoreCluster(client, {
+        id,
+        backup: backup.location,
+        sizeBytes: backup.sizeBytes,
+        save: async () => void (saved = await savePresentState(id, options, signal)),
+        async read(offset) {
+          report(offset, backup.sizeBytes);
+          const part = await file.read(Buffer.allocUnsafe(PART_BYTES), 0, PART_BYTES, offset);
+          return part.buffer.subarray(0, part.bytesRead);
+        },
+        onFinishing: () => (outcome = 'the backup may have been restored, see `raftkv status`'),
+        clock: new SystemClock(),
+        signal,
+      }),
+    );
+    const at = revision === null ? '' : `, at revision ${revision}`;
+    await writeOut([
+      `Restored ${backup.location} as timeline ${formatId(id)}${at}.\n`,
+      `To undo it, restore ${saved}\n`,
+    ]);
+  } catch (thrown) {
+    throw commandError(`${outcome}: ${reasonOf(thrown, options.globals)}`);
+  } finally {
+    await file.close();
+  }
+}
+
+async function savePresentState(id: bigint, options: RunningRestore, signal: AbortSignal) {
+  const { globals, saveTo, keyPath } = options;
+  const save = async (file: string): Promise<void> => {
+    for (let attempt = 0; attempt < MAX_SAVES; attempt++) {
+      await saveToFile(globals, file, signal);
+      if (await withBackup(file, {}, (saved) => saved.hasLease(id))) return;
+    }
+    throw commandError('the member lags behind; use another endpoint');
+  };
+  return saveAt(saveTo, keyPath, signal, save).catch((thrown: unknown) => {
+    const reason = reasonOf(thrown, globals);
+    throw commandError(`the present state was not saved (see --save-to): ${reason}`);
+  });
+}
+
+function reasonOf(thrown: unknown, globals: Globals): string {
+  if (thrown instanceof ClientError && /not capable|unknown service/.test(thrown.message)) {
+    return 'a member runs 0.2.0, or has never started; upgrade, start or remove it';
+  }
+  return (explain(thrown, globals) ?? asError(thrown)).message;
+}

@@ -1,0 +1,79 @@
+/* The restore of a backup into a running cluster, for `raftkv snapshot restore`. */
+import type { Clock } from '../lib/clock.js';
+import {
+  type RestoreRequest,
+  RestoreRequest_Step as Step,
+  RestoreService,
+} from '../rpc/generated/raftkv.status.js';
+import type { Input } from '../rpc/message.js';
+import type { Client } from './client.js';
+import { hasReason } from './errors.js';
+
+/** A multiple of the blocks in src/kv/restore.ts, and within the receive limit of every member. */
+export const PART_BYTES = 256 * 1024;
+/** A part of the TTL in src/kv/restore.ts. */
+const RENEWAL_MS = 5_000;
+const STEP_TIMEOUT_MS = 60_000;
+/** The members read the backup three times. */
+const FINISH_TIMEOUT_MS = 1_800_000;
+const CANCEL_TIMEOUT_MS = 5_000;
+
+export interface ClusterRestore {
+  /** Random and positive. It becomes the id of the new timeline. */
+  readonly id: bigint;
+  /** The name of the backup, for the audit log. */
+  readonly backup: string;
+  readonly sizeBytes: number;
+  /** Returns PART_BYTES of the backup, or its rest. */
+  readonly read: (offset: number) => Promise<Buffer>;
+  /** Saves the present state. Writes are refused by then. */
+  readonly save: () => Promise<void>;
+  /** Called before the last step. An error before it means that nothing was restored. */
+  readonly onFinishing: () => void;
+  readonly clock: Clock;
+  /** Cancels the restore, unless the last step has reached the cluster. */
+  readonly signal: AbortSignal;
+}
+
+/** Resolves to the new revision; to null if the backup has enabled authentication meanwhile. */
+export async function restoreCluster(
+  client: Client,
+  restore: ClusterRestore,
+): Promise<number | null> {
+  const { id, backup, sizeBytes, clock, signal } = restore;
+  const send = (request: Input<RestoreRequest>, timeoutMs: number, until?: AbortSignal) => {
+    const method = request.step === Step.UPLOAD ? RestoreService.Upload : RestoreService.Restore;
+    const options = { timeoutMs, isIdempotent: true, waitForReady: true, signal: until };
+    return client.call(method, { ...request, id, backup }, options);
+  };
+  const ended = new AbortController();
+  try {
+    await send({ step: Step.BEGIN, sizeBytes }, STEP_TIMEOUT_MS, signal);
+    void keepAlive(client, id, clock, ended.signal);
+    await restore.save();
+    for (let offset = 0; offset < sizeBytes; offset += PART_BYTES) {
+      const data = await restore.read(offset);
+      await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
+    }
+    restore.onFinishing();
+    return await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).then(
+      (response) => response.revision,
+      // Since BEGIN, only the restore could change whether calls need a user.
+      (thrown: unknown) => (hasReason(thrown, 'USER_EMPTY') ? null : Promise.reject(thrown)),
+    );
+  } catch (thrown) {
+    // If this fails too, the lease expires.
+    await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);
+    throw thrown;
+  } finally {
+    ended.abort();
+  }
+}
+
+/** If the lease is lost, the next step says so. */
+async function keepAlive(client: Client, id: bigint, clock: Clock, signal: AbortSignal) {
+  while (!signal.aborted) {
+    await client.leaseKeepAlive(id, { signal }).catch(() => undefined);
+    await clock.sleep(RENEWAL_MS, signal);
+  }
+}

@@ -1,0 +1,128 @@
+import { RestoreRequest, RestoreRequest_Step as Step } from '../rpc/generated/raftkv.status.js';
+import type { Upload } from '../rpc/generated/raftkv.store.js';
+import { AuthOperation, type Command, CommandKind } from './commands.js';
+import { KvError } from './errors.js';
+import type { LeaseTable } from './lease-table.js';
+import type { KvWrite } from './ports.js';
+
+/** The size of the records of an upload. A reader of the backup needs one for each page. */
+export const BLOCK_BYTES = 32 * 1024;
+/** A restore ends when its command has not renewed the lease for this time. */
+const RESTORE_TTL_SECONDS = 30;
+/** A later time would raise the revision above 2^52. */
+const MAX_TIME_MS = 2 ** 42;
+
+/** What a restore would discard, although the state that was saved before it lacks it. */
+const REFUSED_DURING_RESTORE: ReadonlySet<CommandKind> = new Set([
+  CommandKind.put,
+  CommandKind.deleteRange,
+  CommandKind.txn,
+  CommandKind.leaseGrant,
+  CommandKind.leaseRevoke,
+  CommandKind.auth,
+]);
+
+/** In the table `upload`: under its number (8 bytes, big-endian) a block of the backup. */
+export function blockKey(block: number): Buffer {
+  const key = Buffer.allocUnsafe(8);
+  key.writeBigUInt64BE(BigInt(block));
+  return key;
+}
+
+export function* removalsOf({ receivedBytes }: Upload): Iterable<KvWrite> {
+  for (let block = 0; block * BLOCK_BYTES < receivedBytes; block++) {
+    yield { table: 'upload', key: blockKey(block), value: null };
+  }
+}
+
+/**
+ * The restore of a backup into a running cluster (docs/decisions/0041). The backup arrives in the
+ * log, part by part, while writes are refused. After the step FINISH, the member must flush the
+ * state machine, call `completeRestore` on its store, and open it again. Each step can be repeated.
+ *
+ * Invariant: an upload exists only as long as the lease with its id. The table has exactly the
+ * blocks of its received bytes.
+ */
+export class RestoreTable {
+  #writes: KvWrite[] = [];
+  /** The size of the changes since takeWrites(). */
+  pendingBytes = 0;
+
+  /** @param completed the ids of the earlier restores */
+  constructor(
+    public upload: Upload | undefined,
+    private readonly completed: readonly bigint[],
+    private readonly leases: LeaseTable,
+  ) {}
+
+  get isDue(): boolean {
+    return this.upload !== undefined && this.upload.finishedMs > 0;
+  }
+
+  /** @throws KvError KV_RESTORING */
+  admit({ kind, request }: Command): void {
+    if (this.upload === undefined || !REFUSED_DURING_RESTORE.has(kind)) return;
+    if (kind === CommandKind.auth && request[0] === AuthOperation.authenticate) return;
+    throw new KvError('KV_RESTORING', 'writes are refused while a backup is being restored');
+  }
+
+  /** Executes `CommandKind.restore`. @throws KvError KV_RESTORE_REFUSED */
+  execute(request: Buffer, index: number): void {
+    const { step, id, sizeBytes, offset, data, nowMs } = RestoreRequest.decode(request);
+    const { upload } = this;
+    if (this.completed.includes(id)) return;
+    if (upload?.id !== id) {
+      if (step === Step.BEGIN) this.#begin(id, sizeBytes, index);
+      else if (step !== Step.CANCEL) throw restoreRefused('it was cancelled, or has timed out');
+    } else if (step === Step.UPLOAD) {
+      this.#append(upload, offset, data);
+    } else if (step === Step.FINISH) {
+      if (upload.receivedBytes < upload.sizeBytes) throw restoreRefused('the backup is incomplete');
+      this.upload = { ...upload, finishedMs: Math.min(Math.max(nowMs, 1), MAX_TIME_MS) };
+    } else if (step === Step.CANCEL) {
+      this.leases.remove(id);
+    }
+  }
+
+  /** Must be called after each command. */
+  endWithLease(): void {
+    if (this.upload === undefined || this.leases.find(this.upload.id)) return;
+    for (const removal of removalsOf(this.upload)) this.#writes.push(removal);
+    this.upload = undefined;
+  }
+
+  /** Returns the changes since the last call, to be written to the store in this order. */
+  takeWrites(): KvWrite[] {
+    this.pendingBytes = 0;
+    return this.#writes.splice(0);
+  }
+
+  #begin(id: bigint, sizeBytes: number, grantIndex: number): void {
+    if (this.upload !== undefined) {
+      const end = `if its command has ended, it times out in about ${RESTORE_TTL_SECONDS} s`;
+      throw restoreRefused(`another one is under way; ${end}`);
+    }
+    if (id <= 0n) throw restoreRefused('its id must be positive');
+    const lease = { id, ttlSeconds: RESTORE_TTL_SECONDS, grantIndex, remainingSeconds: 0 };
+    this.leases.grant({ ...lease, owner: '' }, 0);
+    this.upload = { id, sizeBytes, receivedBytes: 0, finishedMs: 0 };
+  }
+
+  #append(upload: Upload, offset: number, data: Buffer): void {
+    const end = offset + data.length;
+    if (end <= upload.receivedBytes) return;
+    if (offset !== upload.receivedBytes || offset % BLOCK_BYTES !== 0 || end > upload.sizeBytes) {
+      throw restoreRefused(`it got bytes ${offset} to ${end} after ${upload.receivedBytes}`);
+    }
+    for (let at = 0; at < data.length; at += BLOCK_BYTES) {
+      const key = blockKey((offset + at) / BLOCK_BYTES);
+      this.#writes.push({ table: 'upload', key, value: data.subarray(at, at + BLOCK_BYTES) });
+    }
+    this.pendingBytes += data.length;
+    this.upload = { ...upload, receivedBytes: end };
+  }
+}
+
+export function restoreRefused(reason: string): KvError {
+  return new KvError('KV_RESTORE_REFUSED', reason);
+}

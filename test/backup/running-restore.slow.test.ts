@@ -1,0 +1,206 @@
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import type { ClusterClient } from '../../src/client/cluster-client.js';
+import { type ClusterRestore, PART_BYTES, restoreCluster } from '../../src/client/restore.js';
+import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
+import { CommandKind, FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
+import { AuthService, MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
+import { RestoreRequest } from '../../src/rpc/generated/raftkv.status.js';
+import { type TestCluster, testCluster } from '../../src/testing/index.js';
+import { startLeader, write } from '../member/support.js';
+
+const ALL = { rangeEnd: '\0' };
+const PATIENT = { waitForReady: true, timeoutMs: 30_000 };
+
+async function backupOf(cluster: TestCluster): Promise<Buffer> {
+  const client = cluster.client(0);
+  const blobs: Buffer[] = [];
+  await client.get('the member is up to date');
+  await client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => blobs.push(blob));
+  return Buffer.concat(blobs);
+}
+
+/** The keys with the first letters of their values. */
+async function contentOf(client: ClusterClient): Promise<string> {
+  const { kvs } = await client.get('\0', ALL, PATIENT);
+  return kvs.map(({ key, value }) => `${key}=${String(value).slice(0, 5)}`).join();
+}
+
+/** Plays a story with three simulated members. */
+async function story(t: TestContext) {
+  const cluster = await testCluster({ electionTimeoutMs: 300, heartbeatIntervalMs: 100 });
+  t.after(() => cluster.close());
+  // The members publish their command version meanwhile.
+  await cluster.advance(1_000);
+  const client = cluster.client();
+  let id = 0n;
+  const restore = (bytes: Buffer, more: Partial<ClusterRestore> = {}, by = client) =>
+    restoreCluster(by, {
+      id: ++id,
+      backup: 'a test',
+      sizeBytes: bytes.length,
+      read: async (offset) => bytes.subarray(offset, offset + PART_BYTES),
+      save: async () => {},
+      onFinishing() {},
+      clock: cluster.clock,
+      signal: new AbortController().signal,
+      ...more,
+    });
+  const contents = () => Promise.all(cluster.members.map((one) => contentOf(cluster.client(one))));
+  const play = (steps: () => Promise<void>) => cluster.run(steps(), { limitMs: 600_000 });
+  return { cluster, client, restore, contents, play };
+}
+
+test('a restore replaces the keys on all members, also on one that is down', async (t) => {
+  const { cluster, client, restore, contents, play } = await story(t);
+  await play(async () => {
+    await client.put('a', 'first');
+    const backup = await backupOf(cluster);
+    await client.put('a', 'later');
+    const { header } = await client.put('b', 'later');
+    const { members } = await client.memberList();
+    const late = cluster.members.find((name) => name !== cluster.leader()) as string;
+    const watcher = cluster.client(cluster.leader()).watch('a');
+    await watcher.created;
+    const watched = assert.rejects(watcher[Symbol.asyncIterator]().next(), {
+      code: 'CLIENT_COMPACTED',
+    });
+    const alarm = { action: AlarmAction.activate, memberID: 1n, alarm: AlarmType.corrupt };
+    await client.call(MaintenanceService.Alarm, alarm);
+    cluster.crash(late);
+
+    const revision = await restore(backup);
+    assert.ok(revision !== null && revision > header.revision);
+    await watched;
+    cluster.restart(late);
+    assert.deepEqual(await contents(), ['a=first', 'a=first', 'a=first']);
+    assert.deepEqual((await client.memberList()).members, members);
+    assert.equal((await client.put('c', 'next')).header.revision, revision + 1);
+  });
+});
+
+test('no write is acknowledged between the saved state and the restore', async (t) => {
+  const { cluster, client, restore, play } = await story(t);
+  await play(async () => {
+    const backup = await backupOf(cluster);
+    await client.put('a', 'saved');
+    let saved = backup;
+    const save = async () => {
+      saved = await backupOf(cluster);
+      const refusal = { message: /being restored/, retryable: true, maybeApplied: false };
+      await assert.rejects(client.put('a', 'lost'), refusal);
+      await assert.rejects(client.call(AuthService.RoleAdd, { name: 'lost' }), refusal);
+      await assert.rejects(restore(backup), /another one is under way/);
+      assert.equal(await contentOf(client), 'a=saved');
+    };
+    await restore(backup, { save });
+    assert.equal(await contentOf(client), '');
+    await restore(saved);
+    assert.equal(await contentOf(client), 'a=saved');
+  });
+});
+
+test('locks are lost, restored ones expire, tokens rise, and mirrors follow', async (t) => {
+  const { cluster, client, restore, play } = await story(t);
+  await play(async () => {
+    const coordinator = cluster.coordinator(0);
+    await coordinator.put('flags/a', 'old');
+    const { ID: lease } = await client.leaseGrant(20);
+    await client.put('owned', 'by me', { lease });
+    const backup = await backupOf(cluster);
+    await coordinator.put('flags/b', 'new');
+    const mirror = await coordinator.mirror('flags/');
+    const lock = await coordinator.lock('lock');
+
+    await restore(backup);
+    assert.equal((await client.leaseKeepAlive(lease)).TTL, 0);
+    assert.equal(await contentOf(client), 'flags/a=old,owned=by me');
+    const next = await cluster.coordinator(1).lock('lock');
+    assert.ok(next.token > lock.token);
+    await next.release();
+    await cluster.clock.sleep(22_000);
+    assert.ok(lock.signal.aborted);
+    await lock.release();
+    assert.deepEqual([...mirror.keys()], ['flags/a']);
+    assert.equal((await client.get('owned')).count, 0);
+  });
+});
+
+test('a restore brings users back, but keeps authentication and its administrators', async (t) => {
+  const { cluster, client, restore, play } = await story(t);
+  const addUser = (name: string) =>
+    client.call(AuthService.UserAdd, { name, options: { noPassword: true } });
+  await play(async () => {
+    await addUser('former');
+    const backup = await backupOf(cluster);
+    await client.call(AuthService.UserDelete, { name: 'former' });
+    for (const name of ['root', 'later']) await addUser(name);
+    await client.call(AuthService.UserGrantRole, { user: 'root', role: 'root' });
+    await client.call(AuthService.AuthEnable, {});
+    const before = await client.call(AuthService.AuthStatus, {});
+
+    await restore(backup);
+    const { enabled, authRevision } = await client.call(AuthService.AuthStatus, {});
+    assert.ok(enabled && authRevision > before.authRevision);
+    assert.deepEqual((await client.call(AuthService.UserList, {})).users, ['former', 'root']);
+  });
+});
+
+test('a restore that fails, or whose command dies, changes nothing', async (t) => {
+  const { cluster, client, restore, contents, play } = await story(t);
+  await play(async () => {
+    await client.put('a', Buffer.alloc(PART_BYTES, 'x'));
+    const backup = await backupOf(cluster);
+    await client.put('a', 'kept');
+
+    await assert.rejects(
+      restore(backup, { save: () => Promise.reject(new Error('full')) }),
+      /full/,
+    );
+    await client.put('b', '1');
+    await assert.rejects(restore(Buffer.from(backup).fill(0, 8192)), /the backup is invalid/);
+    await client.put('c', '2');
+    const dying = cluster.client();
+    await assert.rejects(restore(backup, { onFinishing: () => dying.close() }, dying));
+    await assert.rejects(client.put('d', 'lost'), /being restored/);
+    await cluster.clock.sleep(31_000);
+    await client.put('d', '3');
+
+    // A start verifies the sums of the tables.
+    for (const name of cluster.members) cluster.crash(name);
+    for (const name of cluster.members) cluster.restart(name);
+    assert.deepEqual(new Set(await contents()), new Set(['a=kept,b=1,c=2,d=3']));
+    await restore(backup);
+    assert.equal(await contentOf(client), 'a=xxxxx');
+  });
+});
+
+test('a restore is completed whenever the leader, or all members, crash', async (t) => {
+  const { cluster, client, restore, contents, play } = await story(t);
+  await play(async () => {
+    const { ID: lease } = await client.leaseGrant(10_000);
+    await client.put('a', 'first', { lease });
+    const backup = await backupOf(cluster);
+    let isInTime = true;
+    for (let round = 0; isInTime; round++) {
+      await client.put('b', 'later', {}, { ...PATIENT, isIdempotent: true });
+      const victims = round % 3 === 0 ? [cluster.leader() as string] : cluster.members;
+      const restored = restore(backup).then(() => (isInTime = false));
+      await cluster.clock.sleep(round);
+      const wasInTime: boolean = isInTime;
+      for (const name of victims) cluster.crash(name);
+      for (const name of victims) cluster.restart(name);
+      await restored;
+      assert.deepEqual(new Set(await contents()), new Set(['a=first']), `after ${round} ms`);
+      isInTime = wasInTime;
+      assert.ok(isInTime || round > 10);
+    }
+  });
+});
+
+test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
+  const { member } = await startLeader(t, { tuning: { commandVersion: FIRST_COMMAND_VERSION } });
+  await assert.rejects(write(member, CommandKind.restore, RestoreRequest.encode({ id: 1n })), {
+    code: 'KV_NOT_CAPABLE',
+  });
+});
