@@ -9,7 +9,7 @@ import { spawnSync } from 'node:child_process';
 import console from 'node:console';
 import { existsSync, readdirSync, readFileSync, rmSync, statSync, writeFileSync } from 'node:fs';
 import { availableParallelism } from 'node:os';
-import { dirname, join, relative } from 'node:path';
+import { dirname, join, relative, sep } from 'node:path';
 import process from 'node:process';
 import { fileURLToPath, pathToFileURL } from 'node:url';
 import { compiled } from './compiled.js';
@@ -38,6 +38,8 @@ const LONGEST = [
 ];
 
 const isSlow = (file) => file.endsWith('.slow.test.ts');
+/** The path of a test below this folder, with slashes on all systems. */
+const placeOf = (file) => relative(root, file).replaceAll(sep, '/');
 
 function testsBelow(folder) {
   return readdirSync(folder, { recursive: true })
@@ -59,7 +61,7 @@ function patternOf(words) {
 
 /** Titles are known only when a file runs. Slow files start processes, so they must contain it. */
 function mayMatch(file, pattern) {
-  return !isSlow(file) || pattern.test(relative(root, file) + readFileSync(file, 'utf8'));
+  return !isSlow(file) || pattern.test(placeOf(file) + readFileSync(file, 'utf8'));
 }
 
 /** Writes a program for a test process. Node.js starts them in the order of their names. */
@@ -81,21 +83,21 @@ function importOf(file) {
 /** Runs files one after the other. Each is a suite, so its hooks concern only its own tests. */
 function runTogether(place, together) {
   const suites = together.map((file) => {
-    const title = JSON.stringify(relative(root, file));
+    const title = JSON.stringify(placeOf(file));
     return `describe(${title}, async () => { ${importOf(file)} });\n`;
   });
   return writeProgram(place, `import { describe } from 'node:test';\n${suites.join('')}`);
 }
 
 function runAlone(file) {
-  const place = relative(root, file);
+  const place = placeOf(file);
   // The suite of a file has its name, so all its tests run if a pattern matches that.
   return pattern ? runTogether(place, [file]) : writeProgram(place, importOf(file));
 }
 
 const argv = process.argv.slice(2);
 const words = argv.filter((argument) => !argument.startsWith('--'));
-const places = words.map((word) => word.replace(/^test\//, ''));
+const places = words.map((word) => word.replaceAll(sep, '/').replace(/^test\//, ''));
 const pattern = places.every((place) => existsSync(join(root, place))) ? null : patternOf(places);
 const excluded = (argv.find((option) => option.startsWith(EXCEPT)) ?? EXCEPT)
   .slice(EXCEPT.length)
@@ -107,7 +109,7 @@ const options = argv.filter(
 const files = (places.length > 0 && !pattern ? places : ['.'])
   .flatMap(testsOf)
   .filter((file) => !pattern || mayMatch(file, pattern))
-  .filter((file) => !excluded.includes(relative(root, file).split('/')[0]))
+  .filter((file) => !excluded.includes(placeOf(file).split('/')[0]))
   .filter((file) => (isSlow(file) ? !argv.includes('--quick') : !argv.includes('--slow')));
 if (files.length === 0) {
   console.error(`no test found in ${places.join(', ')}`);
@@ -116,7 +118,7 @@ if (files.length === 0) {
 const folder = await compiled(project);
 const groups = new Map();
 for (const file of files.filter((one) => !isSlow(one))) {
-  const [group] = dirname(relative(root, file)).split('/');
+  const [group] = dirname(placeOf(file)).split('/');
   groups.set(group, [...(groups.get(group) ?? []), file]);
 }
 const scripts = [

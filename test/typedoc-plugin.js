@@ -1,5 +1,5 @@
 // Completes the reference, and compares the public declarations with docs/reference/api-report.md.
-// With REWRITE_API=1 it writes that file instead.
+// Under `npm run api:rewrite` it writes that file instead.
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { createPatch } from 'diff';
@@ -73,7 +73,7 @@ function describeServerOptions(project, options) {
 
 function checkReport(project, logger) {
   const report = [INTRODUCTION, ...project.children.map(section)].join('\n');
-  if (process.env.REWRITE_API) writeFileSync(REPORT, report);
+  if (process.env.npm_lifecycle_event === 'api:rewrite') writeFileSync(REPORT, report);
   const committed = readFileSync(REPORT, 'utf8');
   if (report === committed) return;
   const patch = createPatch(REPORT, committed, report);

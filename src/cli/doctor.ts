@@ -1,7 +1,7 @@
 import * as fs from 'node:fs';
 import { open } from 'node:fs/promises';
 import { connect } from 'node:net';
-import { dirname, join, resolve } from 'node:path';
+import { join, resolve } from 'node:path';
 import { ClientError, hasReason } from '../client/errors.js';
 import { NO_RESTORE } from '../config/backups.js';
 import { ConfigError } from '../config/errors.js';
@@ -9,10 +9,12 @@ import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { type HostPort, parseS3Url, parseUrl } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
+import { modeOfOthers, withParents } from '../lib/files.js';
 import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { lookupUntil } from '../lib/names.js';
+import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
 import { backupFindings, discoveryProblems, tryBackupDir } from './backup-checks.js';
@@ -152,21 +154,13 @@ function isRejection(thrown: unknown): boolean {
 
 const ENOUGH_DESCRIPTORS = 10_000;
 
-/** @param limits the content of /proc/self/limits. Other systems do not have it */
-export function checkDescriptors(limits = readLimits()): Finding[] {
-  const hard = /^Max open files +\S+ +(\S+)/m.exec(limits)?.[1];
-  if (hard === undefined) return [];
-  if (hard === 'unlimited' || Number(hard) >= ENOUGH_DESCRIPTORS) {
-    return [ok('open files', `limit ${hard}`)];
-  }
+export function checkDescriptors(limit = descriptorLimit()): Finding[] {
+  if (limit === Infinity) return [];
+  if (limit >= ENOUGH_DESCRIPTORS) return [ok('open files', `limit ${limit}`)];
   const advice =
     `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd): ` +
     'each client needs one';
-  return [warning('open files', `limit ${hard}`, advice)];
-}
-
-function readLimits(): string {
-  return fs.existsSync('/proc/self/limits') ? fs.readFileSync('/proc/self/limits', 'latin1') : '';
+  return [warning('open files', `limit ${limit}`, advice)];
 }
 
 const RENEW_BEFORE_MS = 30 * 86_400_000;
@@ -197,14 +191,13 @@ function checkDirectory(directory: string, quotaBytes: number | null): Promise<r
     check,
     'change its owner, or run this command as the user of the member',
     async () => {
-      let existing = path;
-      while (!fs.existsSync(existing)) existing = dirname(existing);
+      const existing = withParents(path).find((one) => fs.existsSync(one)) ?? path;
       fs.accessSync(existing, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
       const findings = [
         ok(check, existing === path ? `${path} can be written` : `${path} will be created`),
       ];
       const mode = fs.statSync(existing).mode & 0o777;
-      if (existing === path && (mode & 0o077) !== 0) {
+      if (existing === path && modeOfOthers({ mode }) !== 0) {
         findings.push(
           warning(
             check,

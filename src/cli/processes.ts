@@ -5,14 +5,14 @@ import { constants } from 'node:os';
 import { addressToBind } from '../net/listener.js';
 
 /**
- * Aborted with the name of the signal by SIGINT, SIGTERM and SIGHUP, so that a command can release
- * its resources first.
+ * Aborted with the name of the signal by SIGINT, SIGTERM, SIGHUP and Ctrl-Break on Windows, so that
+ * a command can release its resources first.
  */
 export function interruption(
   onEach: (signal: NodeJS.Signals) => void = () => undefined,
 ): AbortSignal {
   const interrupt = new AbortController();
-  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
+  for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const) {
     process.on(signal, () => {
       interrupt.abort(signal);
       onEach(signal);

@@ -11,6 +11,7 @@ import { etcdVariables } from '../config/flags.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
+import { IS_WINDOWS } from '../lib/files.js';
 import { formatId } from '../lib/ids.js';
 import { STOP_MARGIN_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -282,7 +283,10 @@ function wasRemoved(error: Error): boolean {
   return error instanceof RaftkvError && error.code === 'MEMBER_REMOVED';
 }
 
-/** Resolves at the first SIGTERM or SIGINT. The second one exits immediately. */
+/** On Windows these are Ctrl-C, Ctrl-Break, and the closing of the console. */
+const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];
+
+/** Resolves at the first of STOP_SIGNALS. The second one exits immediately. */
 function waitForSignal(logger: Logger): Promise<NodeJS.Signals> {
   return new Promise((resolve) => {
     let isStopping = false;
@@ -294,6 +298,6 @@ function waitForSignal(logger: Logger): Promise<NodeJS.Signals> {
       isStopping = true;
       resolve(signal);
     };
-    process.on('SIGTERM', onSignal).on('SIGINT', onSignal);
+    for (const signal of STOP_SIGNALS) process.on(signal, onSignal);
   });
 }

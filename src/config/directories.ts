@@ -1,5 +1,5 @@
 import { accessSync, chmodSync, constants, statSync } from 'node:fs';
-import { makeDirectory } from '../lib/files.js';
+import { makeDirectory, modeOfOthers } from '../lib/files.js';
 import { ConfigError } from './errors.js';
 
 /** `--data-dir` and `--wal-dir`. */
@@ -36,7 +36,7 @@ function reasonOf(failure: NodeJS.ErrnoException, path: string): string {
 
 /** Whether other users can access the directory. It contains keys, values and password hashes. */
 export function isExposed(path: string): boolean {
-  return (statSync(path).mode & 0o077) !== 0;
+  return modeOfOthers(statSync(path)) !== 0;
 }
 
 /** Sets the mode 0700, except for a mount point of another user. A start warns about that. */

@@ -1,6 +1,7 @@
 import { randomBytes } from 'node:crypto';
 import { statSync, writeFileSync } from 'node:fs';
 import { readFile, stat } from 'node:fs/promises';
+import { modeOfOthers } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
@@ -114,7 +115,7 @@ export function peerSecretWarnings(port: PeerPort, nameOf: NameOf): string[] {
 /** The group may read the file: containers often get their secrets that way. */
 function isReadableByOthers(path: string): boolean {
   try {
-    return (statSync(path).mode & 0o007) !== 0;
+    return (modeOfOthers(statSync(path)) & 0o007) !== 0;
   } catch {
     return false; // openPeerSecret reports it
   }

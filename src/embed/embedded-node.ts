@@ -359,12 +359,6 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger = warningLogger(), signal, ...given } = options;
   checkOptions('startNode', { logger, signal }, { logger: LOGGER, signal: is.signal });
-  if (process.platform === 'win32') {
-    throw new ConfigError(
-      'startNode needs Unix sockets, which Node.js does not have on Windows; ' +
-        'run the application in WSL or a container, or use connect() with a separate cluster',
-    );
-  }
   const { config } = nodeConfig(given);
   signal?.throwIfAborted();
   const isTemporary = given.dataDir === undefined;

@@ -1,17 +1,21 @@
 /*
  * The Unix socket of a member. Every connection has all permissions, so the socket is always in a
- * directory that only its owner can enter, and both sides check that.
+ * directory that only its owner can enter, and both sides check that. For Windows, see
+ * named-pipe.ts.
  */
 import { once } from 'node:events';
-import { lstat, mkdtemp, readlink, rm, rmdir, symlink } from 'node:fs/promises';
+import { chmodSync, lstatSync } from 'node:fs';
+import { mkdtemp, readlink, rm, rmdir, symlink } from 'node:fs/promises';
 import { connect, createServer, type Server, type Socket } from 'node:net';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { asError } from '../lib/errors.js';
+import { IS_WINDOWS, modeOfOthers } from '../lib/files.js';
 import { removeLeftOver } from '../net/unix-socket.js';
+import { connectToPipe, listenOnPipe } from './named-pipe.js';
 
-/** The limit of macOS. Node.js cuts off a longer path without an error. */
+/** The limit of macOS. Processes of release 0.2.0 connect to no longer path on Linux either. */
 const MAX_PATH_BYTES = 103;
 const SOCKET_NAME = 'socket';
 /** Errors of `connect` while no member listens, or while it accepts no connections. */
@@ -29,16 +33,45 @@ export function memberSocket(dataDir: string): string {
   return join(nodesDirectory(dataDir), SOCKET_NAME);
 }
 
+/** Null unless the file exists and belongs to this user. Windows does not say whose it is. */
+function ownFile(path: string) {
+  try {
+    const found = lstatSync(path);
+    return IS_WINDOWS || found.uid === process.geteuid?.() ? found : null;
+  } catch {
+    return null;
+  }
+}
+
 /** Whether `path` is a directory that belongs to this user, and that no other user can enter. */
-export async function isPrivateDirectory(path: string): Promise<boolean> {
-  const found = await lstat(path).catch(() => null);
-  return !!found?.isDirectory() && found.uid === process.geteuid?.() && (found.mode & 0o077) === 0;
+function isPrivateDirectory(path: string): boolean {
+  const found = ownFile(path);
+  return !!found?.isDirectory() && modeOfOthers(found) === 0;
+}
+
+/**
+ * Closes a directory of this user that was opened, as Kubernetes does for `fsGroup`. Leaves one to
+ * which all users could write: it may contain their files.
+ *
+ * @returns whether it is private now
+ */
+export function makePrivate(path: string): boolean {
+  const found = ownFile(path);
+  if (!found?.isDirectory() || (modeOfOthers(found) & 0o002) !== 0) return false;
+  try {
+    chmodSync(path, 0o700);
+  } catch {
+    // Some file systems have no permissions.
+  }
+  return isPrivateDirectory(path);
 }
 
 /** Resolves to null if no process of this user listens. */
 export async function connectPrivately(link: string): Promise<Socket | null> {
+  if (IS_WINDOWS) return connectToPipe(link);
   const path = await readlink(link).catch(() => link);
-  if (!(await canHaveSocket(path))) return null;
+  // The socket may be from the time when the directory was open.
+  if (!canHaveSocket(path) || ownFile(path) === null) return null;
   const socket = connect({ path });
   try {
     await once(socket, 'connect');
@@ -60,6 +93,8 @@ export async function listenPrivately(
   link: string,
   onConnection: (socket: Socket) => void,
 ): Promise<() => Promise<void>> {
+  if (IS_WINDOWS) return listenOnPipe(link, onConnection);
+  makePrivate(dirname(link));
   await removeSocket(link);
   try {
     const server = await listenAt(link, onConnection).catch(async () => {
@@ -80,12 +115,12 @@ export async function listenPrivately(
   }
 }
 
-async function canHaveSocket(path: string): Promise<boolean> {
-  return Buffer.byteLength(path) <= MAX_PATH_BYTES && (await isPrivateDirectory(dirname(path)));
+function canHaveSocket(path: string): boolean {
+  return Buffer.byteLength(path) <= MAX_PATH_BYTES && isPrivateDirectory(dirname(path));
 }
 
 async function listenAt(path: string, onConnection: (socket: Socket) => void): Promise<Server> {
-  if (!(await canHaveSocket(path))) {
+  if (!canHaveSocket(path)) {
     throw new Error(`${path} is too long, or other users can enter its directory`);
   }
   const server = createServer(onConnection).listen({ path, exclusive: true });
@@ -97,7 +132,7 @@ async function listenAt(path: string, onConnection: (socket: Socket) => void): P
 /** Also removes the temporary directory, unless it is in use: the data directory may be a copy. */
 async function removeSocket(link: string): Promise<void> {
   const path = await readlink(link).catch(() => null);
-  if (path !== null && (await isPrivateDirectory(dirname(path)))) {
+  if (path !== null && isPrivateDirectory(dirname(path))) {
     await removeLeftOver(path, path);
     await rmdir(dirname(path)).catch(() => undefined);
   }

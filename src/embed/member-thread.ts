@@ -1,10 +1,12 @@
 import { existsSync } from 'node:fs';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
 import { ConfigError } from '../config/errors.js';
+import { withParents } from '../lib/files.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
+import { startThread } from '../lib/threads.js';
 import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
 import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
@@ -36,8 +38,7 @@ export class MemberThread {
       isTemporary,
       heapFlags,
     };
-    // A thread cannot start with some options of the process, such as --input-type.
-    const worker = new Worker(findProgram(), { workerData, execArgv: [] });
+    const worker = startThread(findProgram(), workerData);
     this.#worker = worker;
     /** Undefined while the thread has not said how it ends. */
     let failure: Error | null | undefined;
@@ -115,9 +116,4 @@ function findProgram(): string {
     `cannot find node_modules/raftkv/${PROGRAM} from ${here}: the member runs in a thread, ` +
       'which a bundle does not contain; run `npm install raftkv` beside the bundle',
   );
-}
-
-function withParents(directory: string): string[] {
-  const parent = dirname(directory);
-  return parent === directory ? [directory] : [directory, ...withParents(parent)];
 }

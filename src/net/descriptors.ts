@@ -1,4 +1,6 @@
+import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
+import { IS_WINDOWS } from '../lib/files.js';
 
 /** With fewer, the reserve would be too small for the databases. */
 export const MIN_DESCRIPTORS = 256;
@@ -31,13 +33,20 @@ export function connectionLimitsOfProcess(descriptors = descriptorLimit()): Conn
   };
 }
 
-/** File descriptor limit of this process. Infinity if the system does not report it. */
+/** A child has the limit of its parent. On macOS, that of the kernel may be lower. */
+const PRINT_LIMITS = 'ulimit -n; /usr/sbin/sysctl -n kern.maxfilesperproc';
+let limit: number | undefined;
+
+/** File descriptor limit of this process. Infinity if the system has none, as Windows. */
 export function descriptorLimit(): number {
+  return (limit ??= IS_WINDOWS ? Infinity : Math.min(...readLimits().map(Number)));
+}
+
+function readLimits(): string[] {
   try {
-    const [, soft] =
-      /^Max open files\s+(\d+)/m.exec(readFileSync('/proc/self/limits', 'utf8')) ?? [];
-    return soft === undefined ? Infinity : Number(soft);
+    return readFileSync('/proc/self/limits', 'utf8').match(/(?<=^Max open files +)\d+/m) ?? [];
   } catch {
-    return Infinity;
+    const { stdout } = spawnSync('/bin/sh', ['-c', PRINT_LIMITS], { timeout: 10_000 });
+    return String(stdout).match(/^\d+$/gm) ?? [];
   }
 }

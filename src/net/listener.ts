@@ -8,7 +8,7 @@ import {
 import { resolveHost } from '../lib/names.js';
 import type { ConnectionBudget } from './connection-budget.js';
 import { ListenError, parseListenUrl } from './listen-url.js';
-import { removeLeftOver } from './unix-socket.js';
+import { removeLeftOver, requireSocketPath } from './unix-socket.js';
 
 /** A listener on a port or Unix socket, with its open connections. */
 export interface Listener {
@@ -52,7 +52,10 @@ export async function listen(
     });
     onConnection(socket);
   });
-  if ('path' in place) await removeLeftOver(place.path, url);
+  if ('path' in place) {
+    requireSocketPath(place.path, url);
+    await removeLeftOver(place.path, url);
+  }
   try {
     await bound(
       server,

@@ -1,6 +1,6 @@
-import { rename, rm } from 'node:fs/promises';
+import { rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { makeDirectory, PARTIAL, syncFile } from '../lib/files.js';
+import { makeDirectory, PARTIAL, renameFile, syncFile } from '../lib/files.js';
 import { KV_DATABASES, RAFT_DATABASES } from './disk.js';
 import { exists } from './files.js';
 import { openDataDirectory } from './leveldb/level-disk.js';
@@ -41,7 +41,7 @@ async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise
   const move = async (directory: string, name: string): Promise<void> => {
     if (!(await exists(join(directory, name)))) return;
     makeDirectory(partialIn(directory));
-    await rename(join(directory, name), join(partialIn(directory), name));
+    await renameFile(join(directory, name), join(partialIn(directory), name));
     await syncFile(partialIn(directory));
     await syncFile(directory);
   };
@@ -54,7 +54,7 @@ async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise
       if (!(await exists(partialIn(directory)))) continue;
       const replaced = folder === DISCARDED ? partialIn(directory) : join(directory, folder);
       await rm(replaced, { recursive: true, force: true });
-      if (folder !== DISCARDED) await rename(partialIn(directory), replaced);
+      if (folder !== DISCARDED) await renameFile(partialIn(directory), replaced);
       await syncFile(directory);
     }
   } finally {

@@ -1,9 +1,9 @@
 import { createPrivateKey, randomBytes, type X509Certificate } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
-import { chmod, mkdtemp, readFile, rename, rm, writeFile } from 'node:fs/promises';
+import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
 import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
-import { makeDirectory, replaceFile, syncFile } from '../lib/files.js';
+import { makeDirectory, renameFile, replaceFile, syncFile } from '../lib/files.js';
 import { certificateOf, TlsFileError } from './certificate-files.js';
 import { filesIn } from './certificate-folder.js';
 import {
@@ -111,7 +111,7 @@ export class Authority {
       // Only the key is secret: a member that runs as another user needs to own only that file.
       await chmod(draft, 0o755);
       await syncFile(draft);
-      await rename(draft, join(this.directory, holder.name));
+      await renameFile(draft, join(this.directory, holder.name));
     } finally {
       await rm(draft, { recursive: true, force: true });
     }

@@ -37,7 +37,7 @@ test('docs/reference/commands.md matches the help of the commands', async () => 
   const file = join(root, 'docs', 'reference', 'commands.md');
   const reference = await commandReference();
   // `npm run commands:rewrite`
-  if (process.env['REWRITE_COMMANDS'] !== undefined) writeFileSync(file, reference);
+  if (process.env['npm_lifecycle_event'] === 'commands:rewrite') writeFileSync(file, reference);
   assert.equal(readFileSync(file, 'utf8'), reference, 'run npm run commands:rewrite');
 });
 

@@ -230,12 +230,8 @@ test('doctor warns about a slow disk and a low limit of open files', () => {
   assert.deepEqual(shown([judgeDisk([30, 1, 20], '/d')]), [
     'warning: a synced write at /d takes 20.0 ms',
   ]);
-  const limits =
-    'Limit            Soft Limit    Hard Limit   Units\nMax open files   1024          1024         files\n';
-  assert.deepEqual(shown(checkDescriptors(limits)), ['warning: limit 1024']);
-  assert.deepEqual(shown(checkDescriptors(limits.replaceAll('1024', '20000'))), [
-    'ok: limit 20000',
-  ]);
+  assert.deepEqual(shown(checkDescriptors(1024)), ['warning: limit 1024']);
+  assert.deepEqual(shown(checkDescriptors(20_000)), ['ok: limit 20000']);
 });
 
 const plan = (views: MemberView[], failedId = 3n, name = 'n4', url = 'http://h4:2380') =>

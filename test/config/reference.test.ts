@@ -24,7 +24,7 @@ Names with \`experimental-\` in front mean the same. The log contains a line for
 ${unsupportedReference()}`;
 
 // `npm run config:rewrite` makes the two anew.
-if (process.env['REWRITE_CONFIG'] !== undefined) {
+if (process.env['npm_lifecycle_event'] === 'config:rewrite') {
   const [introduction = ''] = read('README.md').split(TABLE_HEADING);
   writeFileSync(join(folder, 'README.md'), introduction + TABLE_HEADING + tables);
   writeFileSync(join(folder, 'raftkv.example.yaml'), exampleFile());

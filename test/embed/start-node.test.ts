@@ -57,14 +57,6 @@ test('clients of the encrypted client port and the application see the same keys
   remote.close();
 });
 
-test('says on Windows that it needs Unix sockets', async (t) => {
-  const options = { name: 'a', dataDir: folder() };
-  const { platform } = process;
-  t.after(() => Object.defineProperty(process, 'platform', { value: platform }));
-  Object.defineProperty(process, 'platform', { value: 'win32' });
-  await assert.rejects(start(options), { code: 'CONFIG_INVALID', message: /on Windows; .*WSL/ });
-});
-
 test('rejects options that are unknown or do not fit together', () => {
   const mistakes: readonly (readonly [Partial<NodeOptions> & Record<string, unknown>, RegExp])[] = [
     [

@@ -8,6 +8,7 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { assertCanListen, listen } from '../../src/net/listener.js';
 import { addressOf } from '../../src/net/peer-address.js';
+import { needs } from '../systems.js';
 import { until } from '../until.js';
 
 const canConnect = (host: string, port: number): Promise<boolean> =>
@@ -73,7 +74,12 @@ test('errors explain why listening failed, and what to do', async () => {
   holder.close();
 });
 
-test('replaces the Unix socket of a dead process, but not one in use', async () => {
+test('rejects a socket whose path the system would cut off', async () => {
+  const url = `unix://${join(tmpdir(), `raftkv-${process.pid}-${'long'.repeat(30)}`)}`;
+  await assert.rejects(assertCanListen(url), /may have 10\d bytes|no Unix sockets on Windows/);
+});
+
+test('replaces the socket of a dead process, but not one in use', needs('Unix sockets'), async () => {
   const folder = mkdtempSync(join(tmpdir(), 'raftkv-socket-'));
   const path = join(folder, 'a.sock');
   const url = `unix://${path}`;

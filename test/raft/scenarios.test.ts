@@ -13,7 +13,7 @@ const files = readdirSync(folder)
  * Set by `npm run scenarios:rewrite`: what is seen becomes what is expected, for a human to read in
  * the diff.
  */
-const isRewriting = process.env['REWRITE_SCENARIOS'] === '1';
+const isRewriting = process.env['npm_lifecycle_event'] === 'scenarios:rewrite';
 
 for (const file of files) {
   test(`scenario ${file.replace('.txt', '')}`, async () => {

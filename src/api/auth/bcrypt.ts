@@ -1,7 +1,8 @@
 import { once } from 'node:events';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { Worker } from 'node:worker_threads';
+import type { Worker } from 'node:worker_threads';
+import { startThread } from '../../lib/threads.js';
 
 /** It is beside this module: in src, in dist and in dist/program. */
 const THREAD_FILE = 'bcrypt-thread.mjs';
@@ -34,7 +35,6 @@ export class Bcrypt {
 
   #start(): Worker {
     const path = join(fileURLToPath(import.meta.url), '..', THREAD_FILE);
-    // A thread cannot start with some options of the process, such as --input-type.
-    return new Worker(path, { execArgv: [] }).once('exit', () => (this.#thread = null));
+    return startThread(path).once('exit', () => (this.#thread = null));
   }
 }

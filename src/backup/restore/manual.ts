@@ -1,6 +1,5 @@
-import { existsSync } from 'node:fs';
 import { readdir, rmdir } from 'node:fs/promises';
-import { dirname, join, relative, resolve, sep } from 'node:path';
+import { join, relative, resolve, sep } from 'node:path';
 import { directoriesOf, prepareDataDir, restrictToOwner } from '../../config/directories.js';
 import { ConfigError } from '../../config/errors.js';
 import {
@@ -9,7 +8,7 @@ import {
   initialMemberRecords,
 } from '../../config/initial-cluster.js';
 import { checkWalDir, flagOf } from '../../config/server-config.js';
-import { PARTIAL } from '../../lib/files.js';
+import { missingDirectories, PARTIAL } from '../../lib/files.js';
 import { type Disk, kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
 import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
@@ -89,11 +88,6 @@ function newMemberOf(restore: Restore): RestoreOptions {
     isManual: true,
     onProgress,
   };
-}
-
-/** `path` and the directories above it, as far as they do not exist. */
-function missingDirectories(path: string): string[] {
-  return existsSync(path) ? [] : [path, ...missingDirectories(dirname(path))];
 }
 
 /** @param paths the directories of the member. One may be inside the other */

@@ -1,5 +1,5 @@
 import { stat, writeFile } from 'node:fs/promises';
-import { basename, dirname } from 'node:path';
+import { basename, dirname, sep } from 'node:path';
 import { ConfigError } from '../../config/errors.js';
 import { parseS3Url } from '../../config/urls.js';
 import { nullIfMissing } from '../../storage/files.js';
@@ -41,7 +41,7 @@ export async function splitLocation(location: string, missing: 'file' | 'folder'
   const url = parseS3Url(location);
   const found = url ? null : await stat(location).catch(nullIfMissing);
   const isFolder =
-    location.endsWith('/') ||
+    ['/', sep].some((end) => location.endsWith(end)) ||
     (url ? url.key === '' : (found?.isDirectory() ?? missing === 'folder'));
   if (isFolder) return { folder: location, name: null };
   return { folder: `${dirname(location)}/`, name: basename(location) };

@@ -5,6 +5,7 @@ import { text as readText } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { initialClusterText, type InitialMember } from '../../config/initial-cluster.js';
 import { createPeerSecret } from '../../config/peer-secret.js';
+import { IS_WINDOWS } from '../../lib/files.js';
 import { sendRequest } from '../../lib/http.js';
 import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
@@ -15,6 +16,10 @@ import { note, writeOut } from '../stdio.js';
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
 const CLUSTER_TOKEN = 'raftkv-dev';
+/** For the commands that a user may copy. On Windows they are those of PowerShell. */
+const SHELL = IS_WINDOWS
+  ? { run: 'node ', set: '$env:', quote: '"', kill: 'taskkill /f /pid' }
+  : { run: '', set: 'export ', quote: '', kill: 'kill -9' };
 
 /** The ports and files of a member. */
 export interface Layout {
@@ -233,7 +238,7 @@ export const dev = defineCommand({
     const script = process.argv[1] ?? '';
     const raftkv = script.includes('node_modules')
       ? 'npx raftkv'
-      : relative(process.cwd(), fs.realpathSync(script));
+      : SHELL.run + relative(process.cwd(), fs.realpathSync(script));
     const children: Child[] = [];
     let isStopping = false;
     try {
@@ -279,11 +284,11 @@ function welcome(
     ),
     '',
     `Open http://${endpoints[0]}/console in a browser, or try in another terminal:`,
-    `  export RAFTKV_ENDPOINTS=${endpoints.join()}`,
+    `  ${SHELL.set}RAFTKV_ENDPOINTS=${SHELL.quote}${endpoints.join()}${SHELL.quote}`,
     `  ${raftkv} put greeting "hello, raft"`,
     `  ${raftkv} get greeting`,
     `  ${raftkv} status`,
-    `  kill -9 ${leader.process.pid}   # kills the leader; the other members elect a new one`,
+    `  ${SHELL.kill} ${leader.process.pid}   # kills the leader; the other members elect a new one`,
     '',
     '',
   ].join('\n');

@@ -1,6 +1,7 @@
 import { isatty } from 'node:tty';
 import type { RemoteClient } from '../../client/remote-client.js';
 import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
+import { IS_WINDOWS } from '../../lib/files.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
@@ -59,8 +60,9 @@ export const lock = defineCommand({
     const ttlMs = call.flags.ttl * 1000;
     let program: Program | undefined;
     const interrupted = interruption((signal) => {
-      // A terminal sends SIGINT to the command too.
-      if (signal !== 'SIGINT' || ![0, 1, 2].some(isatty)) program?.process.kill(signal);
+      // A terminal sends SIGINT to the command too. On Windows, all signals come from there.
+      const isFromTerminal = IS_WINDOWS || (signal === 'SIGINT' && [0, 1, 2].some(isatty));
+      if (!isFromTerminal) program?.process.kill(signal);
     });
     try {
       return await withCoordinator(call.globals, interrupted, async (coordinator, client) => {

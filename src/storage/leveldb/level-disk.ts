@@ -176,7 +176,8 @@ export class LevelDisk implements Disk {
   }
 
   remove(name: string): Promise<void> {
-    return rm(this.locationOf(name), { recursive: true, force: true });
+    // On Windows, a virus scanner may have a file open.
+    return rm(this.locationOf(name), { recursive: true, force: true, maxRetries: 5 });
   }
 
   /** Frees a few blocks: removes the files in which LevelDB writes its messages. */

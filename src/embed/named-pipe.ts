@@ -1,0 +1,72 @@
+/*
+ * The named pipe that replaces a Unix socket on Windows. All users can list the pipes, can open one
+ * for reading, and can take the name of one whose process has died. Node.js cannot change that.
+ *
+ * So a file in the data directory has the name of the pipe, and a random password for each side.
+ * The caller sends its password first, and the listener sends nothing before it has checked it. A
+ * stranger who has taken the name learns only the password for a listener that no longer exists.
+ */
+import { randomBytes, timingSafeEqual } from 'node:crypto';
+import { once } from 'node:events';
+import { readFile, rm, writeFile } from 'node:fs/promises';
+import { connect, createServer, type Socket } from 'node:net';
+import { read, send, withinTime } from '../net/handshake.js';
+
+/** The file has three parts of this size. */
+const PART_BYTES = 16;
+
+function partsOf(file: Buffer) {
+  const part = (place: number) => file.subarray(place * PART_BYTES, (place + 1) * PART_BYTES);
+  const path = `\\\\.\\pipe\\raftkv-${part(0).toString('hex')}`;
+  return { path, ofCaller: part(1), ofListener: part(2) };
+}
+
+/** Resolves to null unless the process that has written `file` listens and answers. */
+export async function connectToPipe(file: string): Promise<Socket | null> {
+  try {
+    const { path, ofCaller, ofListener } = partsOf(await readFile(file));
+    const socket = connect({ path });
+    return await withinTime(socket, async () => {
+      await send(socket, ofCaller);
+      await requirePassword(socket, ofListener);
+      return socket;
+    });
+  } catch {
+    return null;
+  }
+}
+
+/** Listens on a new pipe, and replaces `file`. Returns a function that stops and removes both. */
+export async function listenOnPipe(
+  file: string,
+  onConnection: (socket: Socket) => void,
+): Promise<() => Promise<void>> {
+  const content = randomBytes(3 * PART_BYTES);
+  const { path, ofCaller, ofListener } = partsOf(content);
+  const server = createServer((socket) => {
+    const handshake = withinTime(socket, async () => {
+      await requirePassword(socket, ofCaller);
+      await send(socket, ofListener);
+    });
+    handshake.then(
+      () => (server.listening ? onConnection(socket) : socket.destroy()),
+      () => undefined,
+    );
+  }).listen({ path, exclusive: true });
+  await once(server, 'listening');
+  server.on('error', () => undefined);
+  // Only now, so that no stranger can have the name before this process.
+  await writeFile(file, content).catch((thrown: unknown) => {
+    server.close();
+    throw thrown;
+  });
+  return () => {
+    server.close();
+    return rm(file, { force: true });
+  };
+}
+
+async function requirePassword(socket: Socket, password: Buffer): Promise<void> {
+  // Also throws if the file was incomplete.
+  if (!timingSafeEqual(await read(socket, PART_BYTES), password)) throw new Error('wrong password');
+}

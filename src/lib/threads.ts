@@ -1,0 +1,17 @@
+import { Worker } from 'node:worker_threads';
+
+/** An option in NODE_OPTIONS that loads a module, with its value, which may have quotes. */
+const PRELOAD =
+  /(?<!\S)(-r|--require|--import|--(experimental[-_])?loader)(=|\s+)("(\\.|[^"\\])*"|[^\s"])+/g;
+
+/**
+ * Starts a thread without the modules that the process has preloaded: they would run again, and for
+ * example open their port a second time. Only those of Yarn remain, which find its packages.
+ */
+export function startThread(path: string, workerData?: unknown): Worker {
+  const NODE_OPTIONS = (process.env['NODE_OPTIONS'] ?? '').replace(PRELOAD, (option) =>
+    option.includes('.pnp.') ? option : '',
+  );
+  // A thread cannot start with some arguments of the process, such as --input-type.
+  return new Worker(path, { workerData, execArgv: [], env: { ...process.env, NODE_OPTIONS } });
+}
