@@ -7,7 +7,10 @@ import process from 'node:process';
 function check(name) {
   return new Promise((resolve) => {
     // On Windows, `npm` is a script that only a shell can start.
-    const child = spawn(`npm run --silent ${name}`, { shell: true, stdio: ['ignore', 'pipe', 'pipe'] });
+    const child = spawn(`npm run --silent ${name}`, {
+      shell: true,
+      stdio: ['ignore', 'pipe', 'pipe'],
+    });
     let output = '';
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (chunk) => (output += String(chunk)));

@@ -1,4 +1,4 @@
-import { isAbsolute, relative, resolve } from 'node:path';
+import { isAbsolute, relative, resolve, sep } from 'node:path';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionKey, OptionValues } from './options.js';
 import { parseS3Url } from './urls.js';
@@ -42,7 +42,7 @@ export function resolveBackups(
 
 function isInside(path: string, directory: string): boolean {
   const way = relative(resolve(directory), resolve(path));
-  return !(way === '..' || way.startsWith('../') || isAbsolute(way));
+  return way.split(sep)[0] !== '..' && !isAbsolute(way);
 }
 
 /** Rejects a backup schedule without a destination. @throws ConfigError */

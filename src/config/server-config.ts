@@ -185,7 +185,7 @@ function checkTimes(heartbeatMs: number, electionMs: number, nameOf: NameOf): vo
 }
 
 /** Names that the data directory uses itself for its databases. */
-const RESERVED = /^(raft|raft-1|kv-[01]|lock)(\/|$)/;
+const RESERVED = /^(raft|raft-1|kv-[01]|lock)([/\\]|$)/;
 
 /**
  * The log may be inside the data directory, but not in a place that the data directory uses itself.

@@ -9,9 +9,8 @@ const PRELOAD =
  * example open their port a second time. Only those of Yarn remain, which find its packages.
  */
 export function startThread(path: string, workerData?: unknown): Worker {
-  const NODE_OPTIONS = (process.env['NODE_OPTIONS'] ?? '').replace(PRELOAD, (option) =>
-    option.includes('.pnp.') ? option : '',
-  );
+  const { NODE_OPTIONS: given = '' } = process.env;
+  const NODE_OPTIONS = given.replace(PRELOAD, (option) => (option.includes('.pnp.') ? option : ''));
   // A thread cannot start with some arguments of the process, such as --input-type.
   return new Worker(path, { workerData, execArgv: [], env: { ...process.env, NODE_OPTIONS } });
 }

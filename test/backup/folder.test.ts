@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readdirSync, statSync, utimesSync, writeFileSync } from 'node:fs';
+import { readdirSync, utimesSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { Readable } from 'node:stream';
 import { test } from 'node:test';
@@ -7,6 +7,7 @@ import { withHash } from '../../src/backup/format/hash.js';
 import { formatBackupName, parseBackupName } from '../../src/backup/names.js';
 import { openBackupStore } from '../../src/backup/stores/location.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { assertMode } from '../systems.js';
 
 const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
 const open = (path: string) => openBackupStore(path, null, new AbortController().signal);
@@ -36,7 +37,7 @@ test('the first backup creates the folder, and only its owner can read it', asyn
     (await folder.list())?.map(({ name }) => name),
     [NAME],
   );
-  assert.equal(statSync(folder.locationOf(NAME)).mode & 0o777, 0o600);
+  assertMode(folder.locationOf(NAME), 0o600);
 });
 
 test('a backup that fails, is damaged or has no room leaves nothing', async (t) => {

@@ -11,6 +11,7 @@ import { silentLogger } from '../../src/lib/logger.js';
 import { startServer } from '../../src/server/server.js';
 import { loadConfig } from '../config/load.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { needs } from '../systems.js';
 import { until } from '../until.js';
 
 const listing = (contents: string) =>
@@ -86,20 +87,24 @@ async function outcome(
 for (const isSelfManaged of [false, true]) {
   const cluster = isSelfManaged ? 'a self-managed cluster' : 'a static cluster';
 
-  test(`${cluster} begins empty if the bucket has no backup`, async (t) => {
+  test(`${cluster} begins empty if the bucket has no backup`, needs('Unix sockets'), async (t) => {
     assert.equal(await outcome(t, isSelfManaged, await bucket(t, listing(''))), 'began');
   });
 
-  test(`${cluster} waits for a bucket that it cannot list`, async (t) => {
+  test(`${cluster} waits for a bucket that it cannot list`, needs('Unix sockets'), async (t) => {
     assert.match(await outcome(t, isSelfManaged, await bucket(t, null)), /^cannot restore: .* 403/);
   });
 
-  test(`${cluster} waits for a backup that it cannot download`, async (t) => {
-    const location = await bucket(t, listing('<Contents><Key>a.db</Key></Contents>'));
-    assert.match(await outcome(t, isSelfManaged, location), /^cannot restore: .*a\.db.* 403/);
-  });
+  test(
+    `${cluster} waits for a backup that it cannot download`,
+    needs('Unix sockets'),
+    async (t) => {
+      const location = await bucket(t, listing('<Contents><Key>a.db</Key></Contents>'));
+      assert.match(await outcome(t, isSelfManaged, location), /^cannot restore: .*a\.db.* 403/);
+    },
+  );
 
-  test(`${cluster} waits for a folder that it cannot read`, async (t) => {
+  test(`${cluster} waits for a folder that it cannot read`, needs('Unix sockets'), async (t) => {
     const folder = await temporaryDirectory(t);
     // Unlike missing permissions, a link to itself also stops root.
     await symlink('a.db', join(folder, 'a.db'));

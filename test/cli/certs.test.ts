@@ -3,9 +3,10 @@ import assert from 'node:assert/strict';
 import { X509Certificate } from 'node:crypto';
 import * as fs from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, normalize } from 'node:path';
 import { after, test } from 'node:test';
 import { createSecureContext } from 'node:tls';
+import { assertMode } from '../systems.js';
 import { Authority } from '../tls/certificates.js';
 import { command } from './in-process.js';
 
@@ -40,22 +41,21 @@ test('creates an authority and a folder for each member and client, with secret 
   const { dir, first, paths, certificate } = await created(
     'n1=h1,10.0.0.1,fd00::1 --clients root',
   ).finally(() => process.umask(umask));
-  const modes = ['.', ...paths()].map(
-    (path) => `${path} ${(fs.statSync(join(dir, path)).mode & 0o777).toString(8)}`,
-  );
-  assert.deepEqual(modes, [
-    '. 700',
-    'ca.crt 644',
-    'ca.key 600',
-    'n1 755',
-    'n1/ca.crt 644',
-    'n1/tls.crt 644',
-    'n1/tls.key 600',
-    'root 755',
-    'root/ca.crt 644',
-    'root/tls.crt 644',
-    'root/tls.key 600',
-  ]);
+  const modes = {
+    '.': 0o700,
+    'ca.crt': 0o644,
+    'ca.key': 0o600,
+    n1: 0o755,
+    'n1/ca.crt': 0o644,
+    'n1/tls.crt': 0o644,
+    'n1/tls.key': 0o600,
+    root: 0o755,
+    'root/ca.crt': 0o644,
+    'root/tls.crt': 0o644,
+    'root/tls.key': 0o600,
+  };
+  assert.deepEqual(['.', ...paths()], Object.keys(modes).map(normalize));
+  for (const [path, mode] of Object.entries(modes)) assertMode(join(dir, path), mode);
   assert.match(first.stderr, /^Created a new authority/);
   assert.match(first.stdout, /^n1 +member +\d{4}-\d\d-\d\d +\S+ +h1,10\.0\.0\.1,fd00::1$/m);
   const [member, client] = [certificate('n1/tls.crt'), certificate('root/tls.crt')];
@@ -82,7 +82,7 @@ test('exports a certificate with its key, for the printed password only', async 
   const { stdout, stderr } = await certs('export root');
   const path = join(dir, 'root.p12');
   assert.ok(stderr.includes(path), stderr);
-  assert.equal(fs.statSync(path).mode & 0o777, 0o600);
+  assertMode(path, 0o600);
   const pfx = fs.readFileSync(path);
   createSecureContext({ pfx, passphrase: stdout.trim() });
   assert.throws(() => createSecureContext({ pfx, passphrase: 'wrong' }), /mac verify failure/);

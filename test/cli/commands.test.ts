@@ -1,10 +1,11 @@
 // Command lines and what they print, in this process and with one member.
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { hostname, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { type EmbeddedNode, startNode } from '../../src/index.js';
+import { assertMode } from '../systems.js';
 import { command, type Surroundings } from './in-process.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-commands-'));
@@ -317,7 +318,7 @@ test('snapshots', async () => {
   );
   assert.deepEqual([restore.code, restore.stdout], [0, '']);
   assert.match(restore.stderr, /Restoring: .*restored /s);
-  assert.equal(statSync(restored).mode & 0o777, 0o700);
+  assertMode(restored, 0o700);
   await assertFails({
     [`snapshot restore ${backup} --data-dir=${restored}`]: [
       1,

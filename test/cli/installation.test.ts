@@ -10,6 +10,7 @@ import type { Finding } from '../../src/cli/doctor.js';
 import { optionKeys } from '../../src/config/options.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
 import { loadConfig } from '../config/load.js';
+import { isWindows } from '../systems.js';
 import { command } from './in-process.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-installation-'));
@@ -145,7 +146,8 @@ test('doctor finds what prevents a member from starting', async () => {
     assert.equal(code, 1);
     assert.match(problems, /^error: listen EADDRINUSE: .*:\d+$/m);
     assert.match(problems, /^error: listen EADDRNOTAVAIL: .*192\.0\.2\.1:1$/m);
-    assert.match(problems, /^warning: \S+n1 is accessible to other users \(mode 755\)$/m);
+    const exposed = /^warning: \S+n1 is accessible to other users \(mode \d+\)$/m;
+    assert.equal(exposed.exec(problems)?.[0].slice(-4, -1), isWindows ? undefined : '755');
     assert.match(
       problems,
       /^warning: n2 cannot be reached at http:\/\/127\.0\.0\.1:2: .*ECONNREFUSED/m,

@@ -6,9 +6,13 @@ import { after, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { formatLine, LogFile, openLogger } from '../../src/cli/logging.js';
 import { logRotation } from '../../src/config/option.js';
+import { isWindows, needs } from '../systems.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-logging-'));
-after(() => rmSync(folder, { recursive: true }));
+// The logs stay open. Windows may keep their folder until the process ends.
+after(() => {
+  if (!isWindows) rmSync(folder, { recursive: true });
+});
 
 const config = {
   name: 'n1',
@@ -55,8 +59,12 @@ test('JSON lines have an ISO time, the level as text and exact 64-bit ids, and a
     lines[1] ?? '',
     /^\{"level":"warn","time":"\d{4}-[^"]+Z","member":"n1","component":"raft","round":2,"id":18446744073709551615,"msg":"something"\}$/,
   );
-  const unusable = { ...config, logOutputs: ['/dev/null/x'], logRotation: rotation('') };
-  assert.throws(() => openLogger(unusable), /^ConfigError: --log-outputs \/dev\/null\/x: /);
+  const unusable = {
+    ...config,
+    logOutputs: [join(process.execPath, 'x')],
+    logRotation: rotation(''),
+  };
+  assert.throws(() => openLogger(unusable), /^ConfigError: --log-outputs .*[\\/]x: /);
 });
 
 test('renames a full file, loses no line, keeps maxbackups old files, and compresses them', async () => {
@@ -80,13 +88,16 @@ test('renames a full file, loses no line, keeps maxbackups old files, and compre
   assert.equal(readdirSync(folder).filter((name) => /notes|other/.test(name)).length, 2);
 });
 
-test('lines that cannot be written go to stderr, and a file that another program has removed is created again', (t) => {
+test('lines that cannot be written go to stderr', needs('/dev/full'), (t) => {
   const stderr = t.mock.method(process.stderr, 'write', () => true);
   new LogFile('/dev/full', null).write('lost?\n');
   assert.match(
     String(stderr.mock.calls[0]?.arguments[0]),
     /^raftkv: \/dev\/full: ENOSPC.*\nlost\?\n$/,
   );
+});
+
+test('a file that another program has removed is created again', () => {
   const path = join(folder, 'removed.log');
   const file = new LogFile(path, rotation('{"maxsize": 1}'));
   file.write('x'.repeat(1024 * 1024));

@@ -6,6 +6,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { createPeerSecret } from '../../src/config/peer-secret.js';
 import { ETCD_VERSION, withoutPatch } from '../../src/lib/version.js';
+import { isWindows } from '../systems.js';
 import { until } from '../until.js';
 import { type Method, methods } from '../wire/etcd-messages.js';
 import { GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
@@ -407,7 +408,8 @@ export class MemberProcess {
    */
   start(extraArgs: readonly string[] = [], under: readonly string[] = []): void {
     if (this.#child !== null) throw new Error(`member ${this.name} is running already`);
-    const command = this.program === 'etcd' ? [this.executable] : [this.executable, 'server'];
+    const script = isWindows ? [process.execPath, this.executable] : [this.executable];
+    const command = this.program === 'etcd' ? [this.executable] : [...script, 'server'];
     // The process stays in the session of its client. Linux distributes CPU time by session, and on
     // a busy machine a session of its own would wake up late. Both programs are started the same
     // way.

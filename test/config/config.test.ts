@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, rmSync, statSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
@@ -14,6 +14,7 @@ import { type LoadedConfig, requireBootstrap } from '../../src/config/server-con
 import type { HostPort } from '../../src/config/urls.js';
 import { identityAtStart } from '../../src/server/data-directory.js';
 import { chooseFreePorts } from '../../src/server/listeners.js';
+import { assertMode } from '../systems.js';
 import { loadConfig } from './load.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-config-'));
@@ -389,7 +390,8 @@ test('any input gives a configuration or an error of one line', async () => {
 test('creates the data directory for its owner only, and rejects a path that is a file or below a file', () => {
   const path = join(folder, 'a', 'n1.raftkv');
   prepareDataDir(path);
-  assert.deepEqual([statSync(path).mode & 0o777, isExposed(path)], [0o700, false]);
+  assertMode(path, 0o700);
+  assert.equal(isExposed(path), false);
   const taken = file('not a folder');
   assert.throws(() => prepareDataDir(taken), /is a file; use a directory/);
   assert.throws(() => prepareDataDir(join(taken, 'below')), /a parent is a file/);

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
-import { chmodSync, statSync } from 'node:fs';
+import { chmodSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { createPeerSecret, openPeerSecret } from '../../src/config/peer-secret.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
+import { assertMode, needs } from '../systems.js';
 import { Authority } from '../tls/certificates.js';
 import { loadConfig } from './load.js';
 
@@ -39,7 +40,7 @@ test('reads a changed file, and keeps its secrets while the file is unusable', a
   );
 });
 
-test('reads a pipe only once', async () => {
+test('reads a pipe only once', needs('FIFOs'), async () => {
   const pipe = join(authority.folder, 'pipe');
   execFileSync('mkfifo', [pipe]);
   const [secrets] = await Promise.all([read(pipe), writeFile(pipe, old)]);
@@ -52,7 +53,7 @@ test('reads one secret, or two while it is being replaced', async () => {
   assert.deepEqual(await read(authority.write('two', `${next}\r\n${old}\n\n`)), [next, old]);
   const made = join(authority.folder, 'made');
   createPeerSecret(made);
-  assert.equal(statSync(made).mode & 0o777, 0o600);
+  assertMode(made, 0o600);
   assert.equal((await read(made))?.length, 1);
   assert.throws(() => createPeerSecret(made), /EEXIST/);
 });
@@ -97,7 +98,7 @@ test('warns when anybody who reaches the peer port can act as a member', async (
   }
 });
 
-test('warns when other users can read the secret', async () => {
+test('warns when other users can read the secret', needs('modes'), async () => {
   const path = authority.write('shared', old);
   chmodSync(path, 0o640);
   assert.deepEqual(await warningsOf(`--peer-secret-file=${path}`), [], 'the group may read it');

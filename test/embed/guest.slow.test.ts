@@ -95,7 +95,7 @@ test('modules of NODE_OPTIONS are loaded once, except for the resolver of Yarn',
   assert.deepEqual(loaded, ['.pnp.cjs', '.pnp.cjs', 'a.cjs', 'b.cjs', 'c.cjs']);
 });
 
-test('the documented way to start a child hides the databases', needs('proc'), async () => {
+test('the documented way to start a child hides the databases', needs('/proc'), async () => {
   const page = readFileSync(new URL('../../docs/how-to/embedding.md', import.meta.url), 'utf8');
   const [close = ''] = /^const CLOSE_FILES =[^]*?';$/m.exec(page) ?? [];
   const dataDir = folder();

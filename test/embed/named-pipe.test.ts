@@ -19,23 +19,32 @@ test('a member tells nothing to a stranger who knows its pipe', needs('named pip
   const stranger = connect({ path: pipeOf(readFileSync(memberSocket(dataDir))) });
   atEnd(() => stranger.destroy());
   stranger.write(randomBytes(16));
-  assert.equal(await Promise.race([once(stranger, 'data'), once(stranger, 'close')]).then(() => stranger.bytesRead), 0);
+  assert.equal(
+    await Promise.race([once(stranger, 'data'), once(stranger, 'close')]).then(
+      () => stranger.bytesRead,
+    ),
+    0,
+  );
 });
 
-test('a node ignores a stranger who has the pipe of a dead member', needs('named pipes'), async () => {
-  const dataDir = folder();
-  const first = await start({ dataDir });
-  const leftOver = readFileSync(memberSocket(dataDir));
-  await first.close();
-  writeFileSync(memberSocket(dataDir), leftOver);
-  let callers = 0;
-  const stranger = createServer((socket) => {
-    callers++;
-    socket.on('error', () => socket.destroy()).pipe(socket);
-  }).listen(pipeOf(leftOver));
-  atEnd(() => stranger.close());
-  await once(stranger, 'listening');
+test(
+  'a node ignores a stranger who has the pipe of a dead member',
+  needs('named pipes'),
+  async () => {
+    const dataDir = folder();
+    const first = await start({ dataDir });
+    const leftOver = readFileSync(memberSocket(dataDir));
+    await first.close();
+    writeFileSync(memberSocket(dataDir), leftOver);
+    let callers = 0;
+    const stranger = createServer((socket) => {
+      callers++;
+      socket.on('error', () => socket.destroy()).pipe(socket);
+    }).listen(pipeOf(leftOver));
+    atEnd(() => stranger.close());
+    await once(stranger, 'listening');
 
-  await (await start({ dataDir })).ready();
-  assert.ok(callers > 0);
-});
+    await (await start({ dataDir })).ready();
+    assert.ok(callers > 0);
+  },
+);

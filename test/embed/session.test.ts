@@ -1,12 +1,12 @@
 // The member's end of a connection, with a real socket and a node that does not read.
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { connect, createServer, type Socket } from 'node:net';
+import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { afterEach, test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { LocalServices } from '../../src/api/local-services.js';
 import { FrameSocket } from '../../src/embed/frames.js';
+import { connectPrivately, listenPrivately } from '../../src/embed/member-socket.js';
 import {
   type CallHead,
   type MemberHead,
@@ -32,11 +32,11 @@ const clock = new SystemClock();
 
 async function socketPair() {
   const path = join(folder(), 'socket');
-  const server = createServer().listen(path);
-  const nodeSocket = connect(path);
-  const accepted = once(server, 'connection') as Promise<[Socket]>;
-  const [[memberSocket]] = await Promise.all([accepted, once(nodeSocket, 'connect')]);
-  server.close();
+  let accept: (socket: Socket) => void;
+  const accepted = new Promise<Socket>((resolve) => (accept = resolve));
+  atEnd(await listenPrivately(path, (socket) => accept(socket)));
+  const nodeSocket = (await connectPrivately(path)) as Socket;
+  const memberSocket = await accepted;
   atEnd(() => nodeSocket.destroy());
   return { nodeSocket, memberSocket };
 }

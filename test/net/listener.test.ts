@@ -79,30 +79,34 @@ test('rejects a socket whose path the system would cut off', async () => {
   await assert.rejects(assertCanListen(url), /may have 10\d bytes|no Unix sockets on Windows/);
 });
 
-test('replaces the socket of a dead process, but not one in use', needs('Unix sockets'), async () => {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-socket-'));
-  const path = join(folder, 'a.sock');
-  const url = `unix://${path}`;
-  const listener = await listen(url, (socket) => socket.end('hello'));
-  assert.equal(listener.url, url);
-  const said = (await connect({ path }).toArray()) as Buffer[];
-  assert.equal(Buffer.concat(said).toString(), 'hello');
-  await assert.rejects(
-    listen(url, () => undefined),
-    /is in use/,
-  );
-  // As if it had been killed: the socket stays, and nobody listens.
-  linkSync(path, `${path}.left`);
-  listener.stop();
-  await listener.destroy();
-  renameSync(`${path}.left`, path);
-  const again = await listen(url, () => undefined);
-  again.stop();
-  await again.destroy();
-  writeFileSync(path, 'a file');
-  await assert.rejects(
-    listen(url, () => undefined),
-    /something else is there/,
-  );
-  rmSync(folder, { recursive: true });
-});
+test(
+  'replaces the socket of a dead process, but not one in use',
+  needs('Unix sockets'),
+  async () => {
+    const folder = mkdtempSync(join(tmpdir(), 'raftkv-socket-'));
+    const path = join(folder, 'a.sock');
+    const url = `unix://${path}`;
+    const listener = await listen(url, (socket) => socket.end('hello'));
+    assert.equal(listener.url, url);
+    const said = (await connect({ path }).toArray()) as Buffer[];
+    assert.equal(Buffer.concat(said).toString(), 'hello');
+    await assert.rejects(
+      listen(url, () => undefined),
+      /is in use/,
+    );
+    // As if it had been killed: the socket stays, and nobody listens.
+    linkSync(path, `${path}.left`);
+    listener.stop();
+    await listener.destroy();
+    renameSync(`${path}.left`, path);
+    const again = await listen(url, () => undefined);
+    again.stop();
+    await again.destroy();
+    writeFileSync(path, 'a file');
+    await assert.rejects(
+      listen(url, () => undefined),
+      /something else is there/,
+    );
+    rmSync(folder, { recursive: true });
+  },
+);

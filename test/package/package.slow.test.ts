@@ -7,6 +7,7 @@ import {
   readdirSync,
   readFileSync,
   rmSync,
+  statSync,
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
@@ -223,16 +224,42 @@ test(
   },
 );
 
-test('the package contains no unused files', () => {
+test('the package contains no unused files, and the licences of all that is bundled', () => {
   const dist = join(project, 'node_modules', 'raftkv', 'dist');
+  assert.deepEqual(readdirSync(dist).sort(), ['commonjs', 'console', 'esm', 'program']);
   const files = readdirSync(dist, { recursive: true }).map(String);
   const isUsed = (file: string) =>
-    /(\.([cm]?js|d\.m?ts|m?js\.map)|LICENSES\.txt|commonjs\/package\.json)$/.test(file) ||
+    /(\.([cm]?js|d\.ts)|LICENSES\.txt|commonjs\/package\.json)$/.test(file) ||
     file.startsWith('console/');
   const odd = files.filter((file) => /\.\w+$/.test(file) && !isUsed(file));
   assert.deepEqual(odd, []);
-  const map = JSON.parse(readFileSync(join(dist, 'client/index.js.map'), 'utf8')) as {
-    sourcesContent?: string[];
+  const licences = readFileSync(join(dist, 'program/LICENSES.txt'), 'utf8');
+  for (const name of ['bcryptjs', 'jose', 'lru-cache', 'preact', 'sorted-btree', 'yaml']) {
+    assert.match(licences, new RegExp(`^${name} \\d.*\\n\\n[^]{0,300}copyright`, 'im'));
+  }
+});
+
+/** What files need on a disk with blocks of 4 KiB, without the packages in `folder`. */
+function bytesOnDisk(folder: string): number {
+  const sizes = readdirSync(folder, { withFileTypes: true })
+    .filter(({ name }) => name !== 'node_modules' && name !== 'cache')
+    .map((entry) => {
+      const path = join(folder, entry.name);
+      return entry.isDirectory() ? bytesOnDisk(path) : statSync(path).size;
+    });
+  return sizes.reduce((sum, size) => sum + Math.ceil(size / 4096) * 4096, 4096);
+}
+
+// Release 0.2.0 had 86 packages and 58 MiB. Raise a limit only for something that users run.
+test('an installation stays small', (t) => {
+  const { packages } = JSON.parse(readFileSync(join(root, 'package-lock.json'), 'utf8')) as {
+    packages: Record<string, { dev?: boolean }>;
   };
-  assert.match(map.sourcesContent?.join() ?? '', /RemoteClient/);
+  const installed = Object.keys(packages).filter((path) => path !== '' && !packages[path]?.dev);
+  const own = bytesOnDisk(join(project, 'node_modules', 'raftkv')) / 2 ** 20;
+  const sizes = installed.map((path) => bytesOnDisk(join(root, path)) / 2 ** 20);
+  const others = sizes.reduce((sum, size) => sum + size);
+  const found = `${own.toFixed(1)} MiB, and ${installed.length} packages with ${others.toFixed(1)}`;
+  t.diagnostic(found);
+  assert.ok(own < 7 && others < 25 && installed.length <= 85, found);
 });

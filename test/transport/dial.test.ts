@@ -4,6 +4,7 @@ import { getEventListeners, once } from 'node:events';
 import { type AddressInfo, createServer } from 'node:net';
 import { test, type TestContext } from 'node:test';
 import { dial, PortClosedError } from '../../src/transport/dial.js';
+import { needs } from '../systems.js';
 import { until } from '../until.js';
 
 /** Longer than Node.js gives each address of a host by default. */
@@ -17,7 +18,7 @@ function resolveWith(t: TestContext, addresses: () => Promise<string[]>): void {
   t.mock.method(dns, 'lookup', async () => (await addresses()).map((address) => ({ address })));
 }
 
-test('the first of two addresses may take long to connect', async (t) => {
+test('the first of two addresses may take long to connect', needs('127.0.0.2'), async (t) => {
   const server = createServer().listen(0, '127.0.0.1');
   t.after(() => server.close());
   await once(server, 'listening');

@@ -15,6 +15,7 @@ import { openTls, type PortTls } from '../../src/tls/port-tls.js';
 import { dial, type PeerSecurity } from '../../src/transport/dial.js';
 import { startJoiningMemberServer } from '../../src/transport/server.js';
 import { describeCluster } from '../../src/transport/transport.js';
+import { needs } from '../systems.js';
 import { Authority } from '../tls/certificates.js';
 import { until } from '../until.js';
 import { CLUSTER, knowing, secretOf, TestMember } from './member.js';
@@ -205,7 +206,7 @@ test('rejects a caller that knows only the id of the key', async (t) => {
 });
 
 const OTHER_HOST = '127.0.0.2';
-const twoHosts = { skip: process.platform !== 'linux' && `needs the address ${OTHER_HOST}` };
+const twoHosts = needs(OTHER_HOST);
 
 /** A connection on which the listener waits for the handshake. */
 async function greeted(t: TestContext, url: string, from?: string): Promise<Socket> {

@@ -252,6 +252,7 @@ test('closes connections that have not shown their protocol after 30 seconds, an
   t.mock.timers.tick(30_000);
   t.mock.timers.reset();
   await until('both are closed', () => silent.closed && slow.closed);
+  await until('the server has released them', () => connections.open < 2);
   assert.equal(connections.open, 1);
 });
 

@@ -1,18 +1,11 @@
 import assert from 'node:assert/strict';
-import {
-  existsSync,
-  mkdtempSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  statSync,
-  symlinkSync,
-} from 'node:fs';
+import { existsSync, mkdtempSync, readFileSync, renameSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { AuditLog } from '../../../src/api/interceptors/audit-log.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
+import { assertMode, needs } from '../../systems.js';
 import { until } from '../../until.js';
 
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-audit-'));
@@ -52,7 +45,7 @@ test('appends JSON lines with time and member to a file that only its owner can 
     textIn(path),
     /^\{"time":"\d{4}-\d\d-\d\dT\d\d:\d\d:\d\d\.\d{3}Z","member":"n1","number":1\}\n/,
   );
-  assert.equal(statSync(path).mode & 0o777, 0o600);
+  assertMode(path, 0o600);
 });
 
 test('opens a new file after log rotation without losing an entry', async () => {
@@ -93,7 +86,7 @@ test('fails at the start and names the file when it cannot be written', async ()
   await assert.rejects(AuditLog.open(options), { code: 'AUDIT_BAD_FILE', message });
 });
 
-test('a full disk is logged, and keeps nobody from closing', async () => {
+test('a full disk is logged, and keeps nobody from closing', needs('/dev/full'), async () => {
   const path = join(folder, 'full.log');
   symlinkSync('/dev/full', path);
   const lines: LogLine[] = [];

@@ -29,13 +29,14 @@ import {
   readBatches,
   unreadableEndOf,
 } from '../../../src/storage/leveldb/write-ahead-log.js';
+import { needs } from '../../systems.js';
 import { flipped, temporaryDirectory } from '../fixtures.js';
 
 /* The numbers are those of the assumptions in src/storage/leveldb/README.md. */
 
 const KIB = 1024;
 const MIB = 1024 * KIB;
-const onLinux = { skip: process.platform !== 'linux' };
+const onLinux = needs('/dev/full', '/proc');
 
 /** An open database with the options that members use, and its files. */
 async function newDatabase(t: TestContext) {
