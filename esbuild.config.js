@@ -1,7 +1,7 @@
-// Makes dist/program, dist/commonjs and dist/console from src. dist/program is what bin/raftkv
-// runs: our modules and those of the packages in one file, because loading hundreds of files takes
-// most of the time of a command (docs/decisions/0007).
+// Makes what the package ships (docs/decisions/0007): dist/program for bin/raftkv and the thread of
+// an embedded member, dist/esm and dist/commonjs for applications, and dist/console.
 import {
+  appendFileSync,
   cpSync,
   existsSync,
   mkdirSync,
@@ -14,99 +14,131 @@ import { join } from 'node:path';
 import { build } from 'esbuild';
 
 const FOLDER = 'dist/program';
-const PROGRAM = { bundle: true, platform: 'node', target: 'node20', logLevel: 'warning' };
+const ESM = 'dist/esm';
+const COMMONJS = 'dist/commonjs';
+const NODE = {
+  bundle: true,
+  platform: 'node',
+  target: 'node20',
+  logLevel: 'warning',
+  // Names and lines remain, so that stack traces are useful.
+  minifyWhitespace: true,
+  lineLimit: 120,
+  metafile: true,
+};
 /** CommonJS has no `import.meta`. */
 const IMPORT_META = {
   banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
   define: { 'import.meta.url': 'importMetaUrl', 'import.meta.dirname': '__dirname' },
 };
+/** The files of all bundles, for their licences. */
+const sources = [];
 
-rmSync(FOLDER, { recursive: true, force: true });
-mkdirSync(FOLDER, { recursive: true });
-const commands = await buildPrograms({
-  entryPoints: { main: 'src/cli/main.ts' },
-  // The first loads native code. `level` must be in the bundle: see src/storage/leveldb/README.md.
-  // grpc-js needs the second only for a service that raftkv does not offer.
-  external: ['classic-level', '@grpc/proto-loader'],
-});
+async function bundle(options) {
+  const { metafile } = await build({ ...NODE, ...options });
+  sources.push(...Object.keys(metafile.inputs));
+}
+
+for (const folder of [FOLDER, ESM, COMMONJS]) {
+  rmSync(folder, { recursive: true, force: true });
+  mkdirSync(folder, { recursive: true });
+}
+
 // The source of a program stays in memory. So a member's program omits the other commands, and
-// the packages that few members use.
-const members = await buildPrograms({
-  entryPoints: { server: 'src/cli/server.ts', 'member-thread': 'src/embed/thread/main.ts' },
-  external: ['classic-level', '@grpc/grpc-js', 'yaml'],
-});
-await build({
-  ...PROGRAM,
-  entryPoints: ['src/cli/healthcheck.ts'],
+// the packages that few members use are files of their own.
+const PACKAGES = { 'age-encryption': './age.cjs', yaml: './yaml.cjs' };
+await buildProgram({ entryPoints: { age: 'age-encryption', yaml: 'yaml' } }, {});
+await buildProgram(
+  {
+    entryPoints: { main: 'src/cli/main.ts' },
+    // The first loads native code. `level` must be in the bundle: see src/storage/leveldb/README.md.
+    // grpc-js needs the second only for a service that raftkv does not offer.
+    external: ['classic-level', '@grpc/proto-loader'],
+  },
+  { ...PACKAGES, '../server.js': './server.cjs' },
+);
+// One file for `raftkv server` and for the thread of an embedded member.
+await buildProgram(
+  {
+    stdin: {
+      contents: `
+        if (require('node:worker_threads').isMainThread) module.exports = require('./cli/server.ts');
+        else require('./embed/thread/main.ts');`,
+      resolveDir: 'src',
+    },
+    outfile: join(FOLDER, 'server.cjs'),
+    external: ['classic-level', '@grpc/grpc-js'],
+  },
+  PACKAGES,
+);
+await bundle({
+  entryPoints: { healthcheck: 'src/cli/healthcheck.ts' },
   format: 'esm',
   outdir: FOLDER,
 });
-await build({
-  ...PROGRAM,
+await bundle({
   entryPoints: ['src/api/auth/bcrypt-thread.mjs'],
   format: 'esm',
   outfile: join(FOLDER, 'bcrypt-thread.mjs'),
 });
 
-// A file of its own, which the programs load only to encrypt or decrypt a backup.
-const age = await buildPrograms({ entryPoints: { age: 'age-encryption' }, plugins: [] });
-
-function buildPrograms(options) {
+/** @param files the imports that become a `require` of another file in FOLDER */
+function buildProgram(options, files) {
   const setup = (bundler) =>
-    bundler.onResolve({ filter: /^age-encryption$/ }, () => ({
-      path: './age.cjs',
-      external: true,
-    }));
-  return build({
-    ...PROGRAM,
+    bundler.onResolve({ filter: /./ }, ({ path }) =>
+      Object.hasOwn(files, path) ? { path: files[path], external: true } : undefined,
+    );
+  return bundle({
     ...IMPORT_META,
-    plugins: [{ name: 'age', setup }],
     ...options,
-    outdir: FOLDER,
+    plugins: [{ name: 'files', setup }],
+    supported: { 'dynamic-import': false },
+    outdir: options.outfile ? undefined : FOLDER,
     outExtension: { '.js': '.cjs' },
     format: 'cjs',
-    // Names and lines remain, so that stack traces are useful.
-    minifyWhitespace: true,
-    lineLimit: 120,
-    metafile: true,
   });
 }
 
-// dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest, and for
-// TypeScript in CommonJS projects. Its entries share one bundle, and so their classes.
-const COMMONJS = 'dist/commonjs';
-const ENTRIES = ['index', 'client', 'testing/index'];
+// dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest. It also
+// has the types of both. The entries of a library share their code, and so their classes.
+const ENTRIES = { index: 'index', client: 'client', testing: 'testing/index' };
+// Only programs read configuration files.
+const LIBRARY = { external: ['@grpc/grpc-js', './src/config/file.*'] };
 
-rmSync(COMMONJS, { recursive: true, force: true });
-await build({
-  ...PROGRAM,
+await bundle({
+  ...LIBRARY,
+  entryPoints: Object.entries(ENTRIES).map(([out, path]) => ({ in: `src/${path}.ts`, out })),
+  outdir: ESM,
+  format: 'esm',
+  splitting: true,
+});
+await bundle({
+  ...LIBRARY,
+  ...IMPORT_META,
   stdin: {
-    contents: ENTRIES.map((entry) => `exports['${entry}'] = () => require('./${entry}.ts');`).join(
-      '\n',
-    ),
+    contents: Object.entries(ENTRIES)
+      .map(([name, path]) => `exports.${name} = () => require('./${path}.ts');`)
+      .join('\n'),
     resolveDir: 'src',
   },
   outfile: join(COMMONJS, 'library.js'),
   format: 'cjs',
-  packages: 'external',
   supported: { 'dynamic-import': false },
-  ...IMPORT_META,
 });
 writeFileSync(join(COMMONJS, 'package.json'), '{ "type": "commonjs" }\n');
-for (const entry of ENTRIES) {
-  copyDeclarations(`${entry}.d.ts`);
-  const library = entry.includes('/') ? '../library.js' : './library.js';
-  writeFileSync(
-    join(COMMONJS, `${entry}.js`),
-    `module.exports = require('${library}')['${entry}']();\n`,
-  );
+for (const [name, path] of Object.entries(ENTRIES)) {
+  copyDeclarations(`${path}.d.ts`);
+  writeFileSync(join(ESM, `${name}.d.ts`), `export * from '../commonjs/${path}.js';\n`);
+  const library = path.includes('/') ? '../library.js' : './library.js';
+  const code = `module.exports = require('${library}').${name}();\n`;
+  writeFileSync(join(COMMONJS, `${path}.js`), code);
 }
 
-/** Copies a file of declarations from dist to dist/commonjs, with all that it imports. */
+/** Copies a file of declarations from dist/types to dist/commonjs, with all that it imports. */
 function copyDeclarations(file) {
   if (existsSync(join(COMMONJS, file))) return;
-  cpSync(join('dist', file), join(COMMONJS, file));
-  const text = readFileSync(join('dist', file), 'utf8');
+  cpSync(join('dist/types', file), join(COMMONJS, file));
+  const text = readFileSync(join(COMMONJS, file), 'utf8');
   for (const [, imported] of text.matchAll(/(?:from |import\()['"](\.[^'"]*)\.js['"]/g)) {
     copyDeclarations(join(file, '..', `${imported}.d.ts`));
   }
@@ -115,27 +147,45 @@ function copyDeclarations(file) {
 const CONSOLE = 'dist/console';
 
 rmSync(CONSOLE, { recursive: true, force: true });
-const page = await build({
+await bundle({
   entryPoints: ['main.tsx', 'main.css', 'index.html', 'icon.svg'].map((file) =>
     join('src/console', file),
   ),
   outdir: CONSOLE,
   loader: { '.html': 'copy', '.svg': 'copy' },
-  bundle: true,
   minify: true,
+  lineLimit: 0,
   format: 'esm',
   platform: 'browser',
   target: ['chrome123', 'firefox120', 'safari17.5'],
   tsconfig: 'src/console/tsconfig.json',
-  metafile: true,
-  logLevel: 'warning',
 });
-writeFileSync(
-  join(FOLDER, 'LICENSES.txt'),
-  licensesOf(
-    [commands, members, age, page].flatMap(({ metafile }) => Object.keys(metafile.inputs)),
-  ),
+
+// Tracers copy the files that an application needs, as for the standalone output of Next.js. These
+// functions, which nothing calls, name the files whose paths are computed. Tracers understand
+// `module.createRequire`, and bundlers leave it alone.
+const FIND_SERVER = `
+function namedForTracers() {
+  const require = module.createRequire(import.meta.url);
+  require.resolve('../program/server.cjs');
+}
+import module from 'node:module';
+`;
+const pages = readdirSync(CONSOLE).map(
+  (name) => `  fs.readFileSync(path.join(__dirname, '../console/${name}'));`,
 );
+const FIND_OTHERS = `
+function namedForTracers() {
+  const fs = require('node:fs');
+  const path = require('node:path');
+  require.resolve('./bcrypt-thread.mjs');
+${pages.join('\n')}
+}
+`;
+appendFileSync(join(ESM, 'index.js'), FIND_SERVER);
+appendFileSync(join(FOLDER, 'server.cjs'), FIND_OTHERS);
+
+writeFileSync(join(FOLDER, 'LICENSES.txt'), licensesOf(sources));
 
 /**
  * The licences of the packages whose code is among `sources`, each with its text, as they ask for.

@@ -41,7 +41,7 @@ export async function compiled(root) {
   const threadBuilt = build({
     ...common,
     entryPoints: [join(root, 'src/embed/thread/main.ts')],
-    outfile: join(folder, 'dist/program/member-thread.cjs'),
+    outfile: join(folder, 'dist/program/server.cjs'),
     bundle: true,
     format: 'cjs',
     external: ['classic-level', '@grpc/grpc-js', 'yaml'],

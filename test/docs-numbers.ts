@@ -11,7 +11,7 @@
  * Sizes count in bytes, times in milliseconds, and 100 % is 1.
  */
 import { readdirSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { join, sep } from 'node:path';
 import { fileURLToPath } from 'node:url';
 import { runInThisContext } from 'node:vm';
 import { type OptionKey, options } from '../src/config/options.js';
@@ -44,7 +44,7 @@ const ABOUT_PART = 0.05;
 const src = fileURLToPath(new URL('../src', import.meta.url));
 const sources = readdirSync(src, { recursive: true, encoding: 'utf8' })
   .filter((name) => /\.tsx?$/.test(name) && !name.includes('generated'))
-  .map((name) => ({ name: `/${name}`, text: readFileSync(join(src, name), 'utf8') }));
+  .map((name) => ({ name: `/${name.replaceAll(sep, '/')}`, text: readFileSync(join(src, name), 'utf8') }));
 
 /** @param file the end of a path in src, without the extension. Empty: all files */
 function valueOfName(name: string, file: string): number {

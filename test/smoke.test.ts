@@ -49,7 +49,7 @@ test('three processes serve puts, reads, watches and locks, also after the leade
 });
 
 test('the programs load their own LevelDB, and not the one that `level` finds', () => {
-  for (const name of ['main', 'server', 'member-thread']) {
+  for (const name of ['main', 'server']) {
     const file = new URL(`../dist/program/${name}.cjs`, import.meta.url);
     const loaded = readFileSync(file, 'utf8').match(/require\(\s*"(classic-)?level"/g) ?? [];
     assert.deepEqual([...new Set(loaded.map((call) => call.split('"')[1]))], ['classic-level']);

@@ -205,7 +205,7 @@ function systemdNotifier(logger: Logger): () => void {
     const [reason] = asError(thrown).message.split('\n');
     throw new ConfigError(
       `cannot notify systemd: ${reason}; ` +
-        'install libsystemd.so.0 and the optional dependency koffi, ' +
+        'install libsystemd.so.0 and the package koffi (npm install koffi), ' +
         'or start without NOTIFY_SOCKET (Type=exec in the unit)',
     );
   }

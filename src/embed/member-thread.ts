@@ -11,8 +11,8 @@ import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
 import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
 
-/** thread/main.ts with all that it imports, in the package. One file loads much faster. */
-const PROGRAM = 'dist/program/member-thread.cjs';
+/** In a thread, this file of the package runs thread/main.ts. */
+const PROGRAM = 'dist/program/server.cjs';
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
 /**
@@ -98,7 +98,8 @@ function writeLine(logger: Logger, { level, bindings, fields, errors, message }:
 
 /**
  * Looks in the package of this module. In a bundle, looks for an installed package, without
- * `require.resolve` and `new URL`, which bundlers rewrite.
+ * `require.resolve` and `new URL`, which bundlers rewrite. esbuild.config.js names the file for
+ * tracers.
  */
 function findProgram(): string {
   // In a CommonJS bundle, `import.meta` is empty.

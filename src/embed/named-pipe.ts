@@ -60,10 +60,8 @@ export async function listenOnPipe(
     server.close();
     throw thrown;
   });
-  return () => {
-    server.close();
-    return rm(file, { force: true });
-  };
+  // The file goes first: a caller would wait for a closed pipe as long as it has connections.
+  return () => rm(file, { force: true }).finally(() => server.close());
 }
 
 async function requirePassword(socket: Socket, password: Buffer): Promise<void> {

@@ -120,7 +120,7 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
 
 /**
  * Reads a file of the package, such as one of the console. This module is two directories below the
- * root of the package in all builds: in src/lib, in dist/lib, and inside dist/program.
+ * root of the package in all builds: in src/lib, and inside dist/program.
  */
 export function readPackageFile(path: string): Buffer {
   // Not with `new URL`: webpack would try to bundle every file that the path can name.

@@ -143,7 +143,7 @@ for (const kind of ['folder', 'bucket']) {
     assert.match(await snapshot('restore', newest, `--data-dir=${dataDir}`), /^restored/);
 
     const output = await snapshot('save', location, `--data-dir=${dataDir}`);
-    const [, saved = ''] = /saved at (\S+\/snapshot-\d{8}T\d{6}Z\.db\.age)\n/.exec(output) ?? [];
+    const [, saved = ''] = /saved at (\S+[\\/]snapshot-\d{8}T\d{6}Z\.db\.age)\n/.exec(output) ?? [];
     assert.ok((await snapshot('status', saved)).includes(status.replace(/^\w+/, '')), output);
     assert.equal(readdirSync(folder).length, kind === 'folder' ? 3 : 0);
   });

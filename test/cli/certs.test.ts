@@ -108,7 +108,7 @@ test('the settings of a member are a valid configuration without warnings', asyn
 
 test('prints how to make a Secret of a certificate with a wildcard', async () => {
   const { dir, first } = await created('kv=kv.default.svc,*.kv-peers.default.svc');
-  assert.ok(first.stdout.endsWith(`kubectl create secret generic kv-tls --from-file=${dir}/kv\n`));
+  assert.ok(first.stdout.endsWith(`kubectl create secret generic kv-tls --from-file=${join(dir, 'kv')}\n`));
 });
 
 test('adds to an authority, and never replaces a key', async () => {
@@ -134,7 +134,7 @@ test('renews certificates for the same keys and hosts, within the life of the au
   const changed = Object.entries(contents()).filter(([path, text]) => before[path] !== text);
   assert.deepEqual(
     changed.map(([path]) => path),
-    ['app/tls.crt', 'n1/tls.crt'],
+    ['app/tls.crt', 'n1/tls.crt'].map(normalize),
   );
   const renewed = certificate('n1/tls.crt');
   assert.ok(renewed.publicKey.equals(old.publicKey));
@@ -184,9 +184,9 @@ test('--tls-dir stands for the options of both ports, and each of them overrides
   const all = await printed();
   for (const port of ['', 'peer-']) {
     for (const line of [
-      'cert-file: /t/tls.crt',
-      'key-file: /t/tls.key',
-      'trusted-ca-file: /t/ca.crt',
+      `cert-file: ${normalize('/t/tls.crt')}`,
+      `key-file: ${normalize('/t/tls.key')}`,
+      `trusted-ca-file: ${normalize('/t/ca.crt')}`,
       'client-cert-auth: true',
     ]) {
       assert.ok(all.includes(`\n${port}${line}\n`), port + line);
@@ -197,5 +197,5 @@ test('--tls-dir stands for the options of both ports, and each of them overrides
   assert.match(open, /^client-cert-auth: false\ntrusted-ca-file: ""$/m);
   assert.match(open, /^peer-client-cert-auth: true$/m);
   const missing = await command(['config', 'check', '--tls-dir=/t']);
-  assert.equal(missing.stderr, 'Error: --tls-dir /t/tls.crt does not exist\n');
+  assert.equal(missing.stderr, `Error: --tls-dir ${normalize('/t/tls.crt')} does not exist\n`);
 });

@@ -329,10 +329,10 @@ test('snapshots', async () => {
       128,
       /needs a positive number and --mark-compacted$/m,
     ],
-    'snapshot status /nowhere/b.db': [1, /^Error: \/nowhere\/b\.db does not exist$/m],
+    'snapshot status /nowhere/b.db': [1, /^Error: (\w:)?.nowhere.b\.db does not exist$/m],
     'snapshot save /nowhere/b.db': [
       5,
-      /^Error: directory \/nowhere does not exist; create it first$/m,
+      /^Error: directory (\w:)?.nowhere does not exist; create it first$/m,
     ],
     'snapshot save - --data-dir n1': [128, /--data-dir needs a file, not -$/m],
   });

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
-import { appendFileSync, cpSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
+import { appendFileSync, cpSync, mkdtempSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { join } from 'node:path';
+import { join, resolve } from 'node:path';
 import { before, beforeEach, test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
@@ -38,13 +38,19 @@ beforeEach(() => {
 
 /** Starts a program in a folder of the project, and stops it after the test. */
 function start(t: TestContext, folder: string, ...command: string[]): Running {
-  const program = ['env', '-C', join(project, folder)] as const;
+  const program = ['env', '-C', resolve(project, folder)] as const;
   const running = new Running(command, { NEXT_TELEMETRY_DISABLED: '1' }, { program });
   t.after(async () => {
     running.signal('SIGTERM');
     await running.ended;
   });
   return running;
+}
+
+function elsewhere(t: TestContext): string {
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-deployed-'));
+  t.after(() => rmSync(folder, { recursive: true, maxRetries: 5 }));
+  return folder;
 }
 
 const restarters = { nodemon: [binary('nodemon')], 'node --watch': [process.execPath, '--watch'] };
@@ -77,6 +83,46 @@ test('Next.js in development keeps the node after an edit', async (t) => {
     assert.match(page, new RegExp(`, visit ${++visits}$`), next.stdout + next.stderr);
     return page.startsWith('edited');
   });
+});
+
+for (const bundler of ['turbopack', 'webpack']) {
+  test(`the standalone output of Next.js with ${bundler} runs on another machine`, async (t) => {
+    const cwd = join(project, 'next');
+    cpSync(new URL('node-tools/next', import.meta.url), cwd, { recursive: true });
+    const env = { ...process.env, NEXT_TELEMETRY_DISABLED: '1' };
+    await run(binary('next'), ['build', `--${bundler}`], { cwd, env });
+    // Not below the project, where it would find the installed packages.
+    const machine = elsewhere(t);
+    cpSync(join(cwd, '.next/standalone'), machine, { recursive: true, verbatimSymlinks: true });
+    const port = await freePort();
+    const settings = [`PORT=${port}`, 'HOSTNAME=127.0.0.1'];
+    const next = start(t, machine, ...settings, process.execPath, 'next/server.js');
+    await next.said(/Ready/);
+    const page = async (path: string) => (await fetch(`http://127.0.0.1:${port}${path}`)).text();
+    assert.equal(await page('/'), 'original, visit 1', next.stdout + next.stderr);
+    assert.equal(await page('/features'), 'console 200, user 200', next.stdout + next.stderr);
+  });
+}
+
+test('a bundle of webpack has no native code, and runs beside the installed package', async () => {
+  const options = { mode: 'production', target: 'node', entry: './runtime.mjs', output: { path: join(project, 'out'), filename: 'webpack.cjs' } };
+  const program = `require('webpack')(${JSON.stringify(options)}, (error, stats) =>
+    console.log(error ?? stats.toString('errors-only')))`;
+  assert.equal((await run(process.execPath, ['--eval', program], { cwd: project })).trim(), '');
+  assert.ok(!readFileSync(join(project, 'out/webpack.cjs'), 'utf8').includes('LEVEL_NOT_SUPPORTED'));
+  const output = await run(process.execPath, ['out/webpack.cjs'], { cwd: project });
+  assert.equal(output, 'embedded b, in memory b\n');
+});
+
+test('a bundle of Bun runs beside the installed package', async () => {
+  await tool('bun', 'build', '--production', '--target=bun', '--outfile=out/bun.js', 'runtime.mjs');
+  assert.equal(await tool('bun', 'out/bun.js'), 'embedded b, in memory b\n');
+});
+
+test('a bundle of Deno runs beside the installed package', async () => {
+  await tool('deno', 'bundle', '--minify', '--output=out/deno.js', 'runtime.mjs');
+  const output = await tool('deno', 'run', '--allow-all', 'out/deno.js');
+  assert.equal(output, 'embedded b, in memory b\n');
 });
 
 test('Jest loads the package, and ends by itself', async () => {

@@ -202,7 +202,7 @@ scenario('a member stops while DNS is silent for the name to listen on', KUBERNE
 
 scenario('a command and an application exit while DNS is silent', PATIENT, async () => {
   sandbox.dns.silent.add('member');
-  const library = new URL('../../dist/client.js', import.meta.url).href;
+  const library = new URL('../../dist/esm/client.js', import.meta.url).href;
   const script = `import { connect } from '${library}';
     await connect({ endpoints: ['member:2379'], defaultTimeoutMs: 500 }).catch(console.log);`;
   const application = new Running(

@@ -28,7 +28,7 @@ async function bundled(t: TestContext, format: 'cjs' | 'esm', contents: string) 
   const outfile = join(cwd, format === 'esm' ? 'app.mjs' : 'app.cjs');
   await build({
     stdin: { contents, resolveDir: root },
-    alias: { raftkv: join(root, 'dist/index.js') },
+    alias: { raftkv: join(root, 'dist/esm/index.js') },
     outfile,
     format,
     bundle: true,

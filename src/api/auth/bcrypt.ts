@@ -4,7 +4,7 @@ import { fileURLToPath } from 'node:url';
 import type { Worker } from 'node:worker_threads';
 import { startThread } from '../../lib/threads.js';
 
-/** It is beside this module: in src, in dist and in dist/program. */
+/** It is beside this module: in src and in dist/program. */
 const THREAD_FILE = 'bcrypt-thread.mjs';
 
 /** Computes bcrypt in a thread, because a hash takes about 0.1 s. One call at a time. */

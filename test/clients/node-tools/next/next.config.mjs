@@ -1,1 +1,1 @@
-export default { serverExternalPackages: ['raftkv'] };
+export default { serverExternalPackages: ['raftkv'], output: 'standalone' };

@@ -1,10 +1,11 @@
-// Run by `next dev`, which evaluates this module again after each edit.
+// `next dev` evaluates this module again after each edit. `next build` evaluates it too, so the
+// node starts with the first request.
 import { startNode } from 'raftkv';
 
-const node = await startNode({ name: 'next', dataDir: 'data' });
-await node.ready();
-const visits = node.coordinator().counter('visits');
+export const dynamic = 'force-dynamic';
 
 export async function GET() {
-  return new Response(`original, visit ${await visits.add(1)}`);
+  const node = await startNode({ name: 'next', dataDir: 'data' });
+  await node.ready();
+  return new Response(`original, visit ${await node.coordinator().counter('visits').add(1)}`);
 }
