@@ -41,3 +41,22 @@ jobs:
           if release=$(git describe --tags --abbrev=0 --match 'v*' HEAD^); then
             npm run test:upgrade -- "$release"
           fi
+
+  # The commands of the README. Slow tests need Linux.
+  systems:
+    strategy:
+      fail-fast: false
+      matrix:
+        os: [windows-2025, macos-15, ubuntu-24.04-arm]
+    runs-on: ${{ matrix.os }}
+    timeout-minutes: 20
+    steps:
+      - uses: actions/checkout@v4
+        with:
+          persist-credentials: false
+      - uses: actions/setup-node@v4
+        with:
+          node-version: 22
+          cache: npm
+      - run: npm ci
+      - run: npm test
