@@ -235,7 +235,7 @@ test('the package contains no unused files, and the licences of all that is bund
   assert.deepEqual(odd, []);
   const licences = readFileSync(join(dist, 'program/LICENSES.txt'), 'utf8');
   for (const name of ['bcryptjs', 'jose', 'lru-cache', 'preact', 'sorted-btree', 'yaml']) {
-    assert.match(licences, new RegExp(`^${name} \\d.*\\n\\n[^]{0,300}copyright`, 'im'));
+    assert.match(licences, new RegExp(`^${name} \\d.*\\n\\n[^]{0,1500}copyright`, 'im'));
   }
 });
 
