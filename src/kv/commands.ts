@@ -1,4 +1,5 @@
 import { asError } from '../lib/errors.js';
+import { LeaseRevokeRequest } from '../rpc/generated/etcdserverpb.js';
 import { Member } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { type Credentials, TRUSTED } from './auth/permissions.js';
@@ -163,9 +164,22 @@ export function decodeCommand(payload: Buffer): Command {
 
 /** What a command `publishMember` publishes. Null for every other payload, also a malformed one. */
 export function publicationOf(payload: Buffer): Member | null {
-  if (kindOf(payload) !== CommandKind.publishMember) return null;
+  return requestOf(payload, CommandKind.publishMember, Member);
+}
+
+/** The id of the lease that a command `leaseRevoke` ends. Otherwise undefined. */
+export function revokedLeaseOf(payload: Buffer): bigint | undefined {
+  return requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest)?.ID;
+}
+
+function requestOf<T>(
+  payload: Buffer,
+  kind: CommandKind,
+  codec: { decode(bytes: Buffer): T },
+): T | null {
+  if (kindOf(payload) !== kind) return null;
   try {
-    return Member.decode(decodeCommand(payload).request);
+    return codec.decode(decodeCommand(payload).request);
   } catch (error) {
     if (asKvError(error) === null) throw error;
     return null;

@@ -181,9 +181,7 @@ export class Member implements MemberApi {
 
   get isUpToDate(): boolean {
     const { consensus } = this;
-    return (
-      consensus.knowsRecentCommits() && this.#parts.applier.lastApplied >= consensus.commitIndex
-    );
+    return consensus.knowsRecentCommits() && this.#parts.applier.lastApplied >= consensus.readIndex;
   }
 
   /** The key space is damaged, and no snapshot has replaced it yet. */

@@ -59,13 +59,19 @@ export class Progress {
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
-  /** The highest commit index sent to the peer, not counting what is beyond the entries it has. */
+  /**
+   * The peer has been told that it may commit through this index, not counting what is beyond the
+   * entries that it was sent.
+   */
   sentCommitIndex: LogIndex = 0;
   /**
    * A client of the peer waits until this index is applied there, so the peer is informed of
    * commits up to it at once.
    */
   awaitedCommitIndex: LogIndex = 0;
+  /** As in its latest successful reply. */
+  isWatched = false;
+  hasFollowerCommit = false;
 
   /**
    * Index of the entry that removed the peer, or null. A removed peer does not count for any
@@ -97,12 +103,9 @@ export class Progress {
     return this.sentCommitIndex >= Math.min(commitIndex, this.matchIndex);
   }
 
-  /**
-   * Whether a client of the peer waits for an entry that is committed and stored there, and the
-   * peer does not know that it is committed.
-   */
-  needsCommitIndex(commitIndex: LogIndex): boolean {
-    return this.sentCommitIndex < Math.min(commitIndex, this.matchIndex, this.awaitedCommitIndex);
+  /** Whether a request or a watch of the peer may wait for a commit that it does not know. */
+  get isAwaitingCommit(): boolean {
+    return this.isWatched || this.sentCommitIndex < this.awaitedCommitIndex;
   }
 
   /** The peer is informed at once of commits through `index`. */
@@ -205,7 +208,7 @@ interface Round {
 
 /**
  * The linearizable reads of a leader (ReadIndex, thesis 6.4). A confirmation round serves all reads
- * that wait: it records the commit index, and is complete when a majority has replied to messages
+ * that wait: it records `Raft.readIndex`, and is complete when a majority has replied to messages
  * that were sent after it began. Each AppendEntries carries the number of the latest round.
  */
 export class ReadRounds {
@@ -237,9 +240,9 @@ export class ReadRounds {
   }
 
   /** Begins a round for all waiting reads. The caller sends its number to every peer. */
-  begin(commitIndex: LogIndex): void {
+  begin(readIndex: LogIndex): void {
     this.next();
-    this.#underWay.push({ number: this.current, readIndex: commitIndex, reads: this.#waiting });
+    this.#underWay.push({ number: this.current, readIndex, reads: this.#waiting });
     this.#waiting = [];
   }
 

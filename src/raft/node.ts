@@ -126,7 +126,8 @@ export class RaftNode {
 
   /**
    * Calls `done` with an index that includes every write that was acknowledged before this call, or
-   * with null when no leader confirmed it in time.
+   * with null when no leader confirmed it in time. The index may not be committed yet, and a later
+   * leader may have a shorter log. An entry of a later term includes those writes too.
    */
   readIndex(deadline: number, done: (readIndex: LogIndex | null) => void): void {
     this.#raft.waiting.addRead({ deadline, done });

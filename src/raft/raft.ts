@@ -11,6 +11,7 @@ import { RaftCounts } from './counts.js';
 import { makeEntry } from './entry-codec.js';
 import { EntryTimes } from './entry-times.js';
 import { InvariantError } from './errors.js';
+import { committedWithLeader } from './follower-commit.js';
 import type { IncomingInstall, IncomingTransfer } from './incoming-snapshot.js';
 import { LeadershipTransfer, type Progress, ReadRounds, trackMembers } from './leader-state.js';
 import { LocalDisk } from './local-disk.js';
@@ -62,6 +63,8 @@ export class Raft {
   commitIndex: LogIndex;
   /** The `replicatedIndex` in the latest message of a leader. */
   leaderReplicatedIndex: LogIndex = 0;
+  /** On a follower: the highest `leaderSavedIndex` in the messages of currentTerm. */
+  leaderSavedIndex: LogIndex = 0;
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
   /**
@@ -108,6 +111,8 @@ export class Raft {
    * next.
    */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
+  /** The highest `leaderSavedIndex` that it has sent. A follower may have committed so far. */
+  announcedIndex: LogIndex = 0;
   readonly readRounds = new ReadRounds();
   readonly transfer = new LeadershipTransfer();
   /**
@@ -212,6 +217,14 @@ export class Raft {
     let index = this.commitIndex;
     for (const { matchIndex } of this.progress.values()) index = Math.min(index, matchIndex);
     return index;
+  }
+
+  /**
+   * On a leader: no member has committed an entry after this index in currentTerm. Linearizable
+   * reads wait for it.
+   */
+  get readIndex(): LogIndex {
+    return Math.max(this.commitIndex, this.announcedIndex);
   }
 
   /** Bytes of log entries that are not committed. */
@@ -361,6 +374,7 @@ export class Raft {
   #beginTerm(term: Term, votedFor: MemberId | null): void {
     this.currentTerm = term;
     this.votedFor = votedFor;
+    this.leaderSavedIndex = 0;
     this.disk.saveHardState();
     this.#endLeaderRequests();
   }
@@ -384,10 +398,10 @@ export class Raft {
 
   /**
    * Commits what a majority has on disk, if it is of the leader's own term, together with
-   * everything before it (§5.3, §5.4.2).
+   * everything before it (§5.3, §5.4.2). For followers, see follower-commit.ts.
    */
   advanceCommitIndex(): void {
-    if (this.role !== 'leader') return;
+    if (this.role !== 'leader') return this.raiseCommitIndex(committedWithLeader(this));
     const index = commitsAlone(this)
       ? Math.min(this.disk.savedIndex, this.log.configurationIndex)
       : quorumReached(this.configuration, (voter) => this.#matchIndexOf(voter));
@@ -460,6 +474,7 @@ export class Raft {
   onSaved(): void {
     this.advanceCommitIndex();
     this.commitAdvanced.notifyAll();
+    if (this.progress.size > 0) this.scheduleTurn(); // followers may wait for this disk
   }
 
   /**
@@ -541,6 +556,7 @@ export class Raft {
 
   #onLeadershipLost(): void {
     this.progress.clear();
+    this.announcedIndex = 0;
     this.readRounds.failAll();
     this.transfer.end();
     this.lastHeardFromLeader = this.ports.clock.now();

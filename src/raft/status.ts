@@ -60,6 +60,11 @@ export class RaftStatus {
     return this.#raft.commitIndex;
   }
 
+  /** On the leader: followers may have committed through this index, beyond `commitIndex`. */
+  get readIndex(): LogIndex {
+    return this.#raft.readIndex;
+  }
+
   get lastApplied(): LogIndex {
     return this.#raft.lastApplied;
   }

@@ -156,18 +156,16 @@ export function receivedReply<N extends RpcName>(
 }
 
 function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
-  const { term, leaderId, prevLogIndex, prevLogTerm, leaderCommit, round, replicatedIndex } =
-    message;
-  const entries = decodeEntries(message.records);
   return {
-    term,
-    leaderId,
-    prevLogIndex,
-    prevLogTerm,
-    entries,
-    leaderCommit,
-    round,
-    replicatedIndex,
+    term: message.term,
+    leaderId: message.leaderId,
+    prevLogIndex: message.prevLogIndex,
+    prevLogTerm: message.prevLogTerm,
+    entries: decodeEntries(message.records),
+    leaderCommit: message.leaderCommit,
+    round: message.round,
+    replicatedIndex: message.replicatedIndex,
+    leaderSavedIndex: message.leaderSavedIndex,
   };
 }
 

@@ -60,6 +60,7 @@ test('the largest write fits into one message between members, also together wit
     leaderCommit: 0,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
   };
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
   const forwarded = { term: 1, originId: 1n, usesReserve: true, proposals: [before, payload] };

@@ -199,6 +199,7 @@ export function likelyRequest(
           leaderCommit,
           round: near(0),
           replicatedIndex: leaderCommit,
+          leaderSavedIndex: leaderCommit,
         },
       ];
     }

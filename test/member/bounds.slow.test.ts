@@ -53,6 +53,7 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
     leaderCommit: 1,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
   };
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
   const before = bufferBytes();

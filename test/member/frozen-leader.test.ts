@@ -64,6 +64,7 @@ for (const [name, request] of Object.entries(REQUESTS)) {
             entries,
             round: 0,
             replicatedIndex: 0,
+            leaderSavedIndex: 0,
             ...position,
           });
           return { term, firstIndex: prevLogIndex + 1, notLeader: false };

@@ -60,7 +60,12 @@ test('a read does not wait for a large command that was committed after it', TIM
   const { state, waiters, put, deleteAll } = await start();
   const entries = [put(0), deleteAll()];
   const appliedAtEnd = new Promise<number>((resolve) => {
-    waiters.add({ index: KEYS + 1, deadline: Infinity, resume: () => resolve(state.lastApplied) });
+    waiters.add({
+      index: KEYS + 1,
+      term: Infinity,
+      deadline: Infinity,
+      resume: () => resolve(state.lastApplied),
+    });
   });
   await state.apply(entries);
   assert.equal(await appliedAtEnd, KEYS + 1);

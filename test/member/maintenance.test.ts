@@ -147,6 +147,7 @@ async function startCompacting(t: TestContext) {
   await new Promise((done) =>
     Member.inspect(member).applier.waiters.add({
       index: Member.inspect(member).applier.lastApplied + 1,
+      term: Infinity,
       deadline: Infinity,
       resume: done,
     }),

@@ -60,6 +60,7 @@ function append(
     leaderCommit: 99,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
   };
 }
 
@@ -258,6 +259,7 @@ test('a malformed reply costs its sender the connection, and nothing else', asyn
     hintTerm: 0,
     needsSnapshot: false,
     isWatched: false,
+    hasFollowerCommit: false,
   };
   const responses: PeerMessage['response'][] = [
     { case: 'appendEntriesReply', value },

@@ -105,6 +105,7 @@ export const agreeingPeers = peers({
     hintTerm: 0,
     needsSnapshot: false,
     isWatched: false,
+    hasFollowerCommit: false,
   }),
 });
 
@@ -123,6 +124,7 @@ export const heartbeat: AppendEntriesArgs = {
   leaderCommit: 0,
   round: 0,
   replicatedIndex: 0,
+  leaderSavedIndex: 0,
 };
 
 export interface Started {
@@ -222,6 +224,7 @@ export async function lead(
     leaderCommit: index,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
   });
   await until('it is applied', () => member.consensus.lastApplied >= index);
 }

@@ -57,6 +57,7 @@ test('the first id that is committed counts, not one that is only in the log', a
     leaderCommit: 0,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
   });
   await first.member.stop();
 

@@ -63,6 +63,8 @@ export class Invariants {
   readonly #votes = new Map<string, MemberId>();
   /** The highest index that was acknowledged, by member and term of the leader. */
   readonly #acknowledged = new Map<string, LogIndex>();
+  /** How far the leader of each term has said that its disk has the log. */
+  readonly #announced = new Map<Term, { readonly leaderId: MemberId; readonly index: LogIndex }>();
 
   /** @param report is called instead of throwing, because a member could catch the exception */
   constructor(private readonly report: (violation: InvariantViolation) => void) {}
@@ -112,6 +114,17 @@ export class Invariants {
   onRequest(from: Observed, rpc: RpcName, args: object): void {
     // A candidate that requests votes has voted for itself.
     if (rpc === 'requestVote') this.#onVote(from, args as Rpcs['requestVote']['args']);
+    if (rpc === 'appendEntries') this.#onAnnounced(from, args as Rpcs['appendEntries']['args']);
+  }
+
+  #onAnnounced(leader: Observed, args: Rpcs['appendEntries']['args']): void {
+    const { term, leaderId, leaderSavedIndex: index } = args;
+    if (index <= (this.#announced.get(term)?.index ?? 0)) return;
+    this.#announced.set(term, { leaderId, index });
+    // Entries of earlier terms do not count.
+    if (this.#entries.has(`${index}@${term}`) && !leader.disk.holds(index, term)) {
+      this.#violate('durability', leader, `announces ${index}@${term} before it is synced`);
+    }
   }
 
   onReply(from: Observed, rpc: RpcName, request: object, response: object): void {
@@ -306,13 +319,25 @@ export class Invariants {
     this.highestCommit = Math.max(this.highestCommit, commitIndex);
   }
 
-  #mayCommit({ id, disk }: Observed, { log, commitIndex, currentTerm }: Raft, seen: Seen): boolean {
+  #mayCommit({ id, disk }: Observed, raft: Raft, seen: Seen): boolean {
+    const { log, commitIndex, currentTerm } = raft;
     const { term } = log.at(commitIndex);
     const isSynced = disk.holds(commitIndex, term);
     // The rule of the lone voter: src/raft/README.md.
     const before = log.configurationAt(commitIndex - 1);
     const isJoint = before.outgoingVoters ?? log.configurationAt(commitIndex).outgoingVoters;
     if (!isJoint && isDeepStrictEqual(before.voters, [id])) return isSynced;
+    // The follower commit. It never covers a change of the members.
+    if (raft.role !== 'leader' && seen.leaderTerm !== currentTerm) {
+      const announced = this.#announced.get(currentTerm);
+      const configuration = log.configurationAt(commitIndex);
+      const isOfBoth = (voter: MemberId) => voter === id || voter === announced?.leaderId;
+      const isChanging =
+        configuration.outgoingVoters !== undefined ||
+        log.changesAfter(this.highestCommit).some(({ index }) => index <= commitIndex);
+      const isOnBoth = isSynced && commitIndex <= (announced?.index ?? 0);
+      return isOnBoth && term === currentTerm && !isChanging && isMajority(configuration, isOfBoth);
+    }
     const hasEntry = (voter: MemberId): boolean =>
       voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
     // The same event may have appended the next change of the members.

@@ -29,6 +29,7 @@ export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = re
   leaderCommit: uint53,
   round: uint53,
   replicatedIndex: uint53,
+  leaderSavedIndex: uint53,
   payloads: fc.array(content, { maxLength: 5 }),
   terms: fc.array(fc.integer({ min: 1, max: 1_000_000 }), { minLength: 7, maxLength: 7 }),
 }).map(({ payloads, terms, ...rest }) => {
@@ -65,6 +66,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       leaderCommit: 41,
       round: 9,
       replicatedIndex: 40,
+      leaderSavedIndex: 43,
     },
     installSnapshot: {
       term: 7,
@@ -104,6 +106,7 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
     hintTerm: 3,
     needsSnapshot: true,
     isWatched: true,
+    hasFollowerCommit: true,
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },
   timeoutNow: { term: 8 },

@@ -3,6 +3,8 @@ export type WaitEnd = 'applied' | 'late' | 'stopped';
 
 interface Waiter {
   readonly index: number;
+  /** An entry of a later term ends the wait too: see `RaftNode.readIndex`. */
+  readonly term: number;
   /** Clock reading (ms). */
   readonly deadline: number;
   readonly resume: (end: WaitEnd) => void;
@@ -26,8 +28,8 @@ export class AppliedWaiters {
     else this.#waiting.push(waiter);
   }
 
-  onApplied(index: number): void {
-    this.#release((waiter) => waiter.index <= index, 'applied');
+  onApplied(appliedIndex: number, appliedTerm: number): void {
+    this.#release(({ index, term }) => index <= appliedIndex || term < appliedTerm, 'applied');
   }
 
   expire(now: number): void {

@@ -161,13 +161,13 @@ export class Applier implements StateMachine {
       if (isLarge) yield* this.#continueOne(entry);
       const hasPaused = isLarge || this.watches.isNotifying || this.kv.isRestoreDue;
       while (this.watches.isNotifying) {
-        this.waiters.onApplied(this.kv.appliedIndex);
+        this.#resumeReads();
         yield;
         this.watches.continueNotifying();
       }
       mustReturn = next === entries.length || hasPaused || this.#mustFlush || this.scheduler.isOver;
     }
-    this.waiters.onApplied(this.lastApplied);
+    this.#resumeReads();
     return next;
   }
 
@@ -199,7 +199,7 @@ export class Applier implements StateMachine {
    */
   *#continueOne(entry: LogEntry): Steps<void> {
     // Reads of the entries before it need not wait.
-    this.waiters.onApplied(this.kv.appliedIndex);
+    this.#resumeReads();
     let outcome: ApplyOutcome | null = null;
     try {
       while (outcome === null) {
@@ -222,6 +222,10 @@ export class Applier implements StateMachine {
     if (outcome instanceof KvError && outcome.code === 'KV_NOT_CAPABLE') {
       this.#logIgnored(entry.index, outcome);
     }
+  }
+
+  #resumeReads(): void {
+    this.waiters.onApplied(this.lastApplied, this.kv.appliedTerm);
   }
 
   #logIgnored(index: LogIndex, { message: reason }: KvError): void {
@@ -331,7 +335,7 @@ export class Applier implements StateMachine {
       this.#waitingReads = null;
       for (const run of waiting) run(this.kv); // after a failure the closed store rejects them
     }
-    this.waiters.onApplied(this.kv.appliedIndex);
+    this.#resumeReads();
     this.events.onMembers(null);
     this.#checkCommandVersion();
   }

@@ -1,4 +1,4 @@
-import { CommandKind } from '../../kv/commands.js';
+import { CommandKind, revokedLeaseOf } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
@@ -74,19 +74,29 @@ export class Lessor {
    * member is not the leader, or no majority confirms it.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
-    const { kv, consensus } = this.context;
-    const { term } = consensus;
-    // As in etcd, clients can renew their leases while a large command is applied. A lease that is
-    // unknown may be granted by an entry that is still to be applied.
-    const canSkipApply = (): boolean =>
-      this.#leads() &&
-      requests.every(({ id, isRenewal }) => isRenewal && kv().leases.find(id) !== undefined);
+    const { term } = this.context.consensus;
+    const canSkipApply = (readIndex: number) =>
+      this.#leads() && this.#canRenew(requests, readIndex);
     return new Promise((resolve) => {
       this.barrier.pass((error) => {
         const isConfirmed = error === null && this.#leads() && this.#term === term;
         resolve(isConfirmed ? this.#answer(requests) : undefined);
       }, canSkipApply);
     });
+  }
+
+  /**
+   * As in etcd, clients can renew their leases while a large command is applied. But an entry that
+   * is still to be applied here may grant or revoke the lease, and a follower may have answered it.
+   */
+  #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
+    const { kv, consensus } = this.context;
+    const { leases, appliedIndex } = kv();
+    const revoked = new Set<bigint | undefined>();
+    for (let index = appliedIndex + 1; index <= readIndex; index++) {
+      revoked.add(revokedLeaseOf(consensus.log.at(index).payload));
+    }
+    return requests.every(({ id, isRenewal }) => isRenewal && leases.find(id) && !revoked.has(id));
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {

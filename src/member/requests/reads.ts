@@ -48,14 +48,14 @@ export class ReadBarrier {
   /**
    * Calls back when everything that was committed before this call is applied here.
    *
-   * @param canSkipApply called when a majority has confirmed the leader, if entries are still to be
-   *   applied. True: the caller does not need them
+   * @param canSkipApply called when a majority has confirmed the leader, if entries through its
+   *   argument are still to be applied. True: the caller does not need them
    * @param call receives the times of the two waits
    * @param begunAt clock reading (ms), if the caller has one
    */
   pass(
     done: Done<void>,
-    canSkipApply?: () => boolean,
+    canSkipApply?: (readIndex: number) => boolean,
     call: RequestContext = {},
     begunAt = this.context.clock.now(),
   ): void {
@@ -72,13 +72,14 @@ export class ReadBarrier {
       if (readIndex === null) {
         release();
         done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
-      } else if (lastApplied() >= readIndex || canSkipApply?.() === true) {
+      } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
         release();
         done(null);
       } else {
         call.appliedAt = Infinity;
         this.waiters.add({
           index: readIndex,
+          term: consensus.term,
           deadline,
           resume: (end) => {
             call.appliedAt = clock.now();

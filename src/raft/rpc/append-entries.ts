@@ -1,5 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { quorumReached } from '../configuration.js';
+import { announceableIndex } from '../follower-commit.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
   AppendEntriesArgs,
@@ -55,18 +56,23 @@ const COMMIT_DELAY_MS = 10;
  * waits for it. Otherwise it travels with the next entries, if they follow soon.
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
-  if (progress.knowsCommitIndex(raft.commitIndex)) return;
-  if (progress.needsCommitIndex(raft.commitIndex)) {
+  if (needsCommitIndex(raft, peer, progress)) {
     sendHeartbeatTo(raft, peer);
-  } else if (!raft.isAnnouncingCommit) {
+  } else if (!progress.knowsCommitIndex(raft.commitIndex) && !raft.isAnnouncingCommit) {
     raft.spawn(() => announceLater(raft));
   }
 }
 
+/** Whether a client of `peer` waits, and a message would let the peer commit more. */
+export function needsCommitIndex(raft: Raft, peer: MemberId, progress: Progress): boolean {
+  if (progress.isAwaitingCommit && !progress.knowsCommitIndex(raft.commitIndex)) return true;
+  return progress.sentCommitIndex < announceableIndex(raft, peer, progress);
+}
+
 /** Whether announceCommitIndex is about to send a message. */
 export function isCommitAwaited(raft: Raft): boolean {
-  for (const progress of raft.progress.values()) {
-    if (progress.needsCommitIndex(raft.commitIndex)) return true;
+  for (const [peer, progress] of raft.progress) {
+    if (needsCommitIndex(raft, peer, progress)) return true;
   }
   return false;
 }
@@ -89,8 +95,11 @@ function send(
   prevLogTerm: number,
   entries: LogEntry[],
 ): void {
+  const leaderSavedIndex = announceableIndex(raft, peer, progress);
+  raft.announcedIndex = Math.max(raft.announcedIndex, leaderSavedIndex);
   progress.sentCommitIndex = Math.max(
     progress.sentCommitIndex,
+    leaderSavedIndex,
     Math.min(raft.commitIndex, prevLogIndex + entries.length),
   );
   const args: AppendEntriesArgs = {
@@ -102,6 +111,7 @@ function send(
     leaderCommit: raft.commitIndex,
     round: raft.readRounds.current,
     replicatedIndex: raft.replicatedIndex,
+    leaderSavedIndex,
   };
   raft.spawn(() => appendEntriesTo(raft, peer, progress, args));
 }
@@ -146,7 +156,8 @@ function onAppendEntriesReply(
   progress.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {
-    if (reply.isWatched) progress.awaitCommit(args.prevLogIndex + args.entries.length);
+    progress.isWatched = reply.isWatched;
+    progress.hasFollowerCommit = reply.hasFollowerCommit;
     onMatch(raft, progress, args);
     onSnapshotNeed(raft, peer, progress, reply);
   } else {
@@ -353,6 +364,8 @@ export function handleAppendEntries(
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it
   raft.raiseCommitIndex(Math.min(args.leaderCommit, matching));
+  raft.leaderSavedIndex = Math.max(raft.leaderSavedIndex, args.leaderSavedIndex);
+  raft.advanceCommitIndex();
   raft.leaderReplicatedIndex = args.replicatedIndex;
   const { currentTerm: term, neededSnapshot } = raft;
   return {
@@ -363,6 +376,7 @@ export function handleAppendEntries(
       hintTerm: 0,
       needsSnapshot: neededSnapshot !== null,
       isWatched: raft.ports.stateMachine.isWatched,
+      hasFollowerCommit: true,
     },
     saved: raft.disk.untilSaved(matching),
   };
@@ -388,8 +402,15 @@ function rejection(
   hintTerm: number,
   needsSnapshot = false,
 ): AppendEntriesReply {
-  const term = raft.currentTerm;
-  return { term, success: false, hintIndex, hintTerm, needsSnapshot, isWatched: false };
+  return {
+    term: raft.currentTerm,
+    success: false,
+    hintIndex,
+    hintTerm,
+    needsSnapshot,
+    isWatched: false,
+    hasFollowerCommit: false,
+  };
 }
 
 /**

@@ -1,9 +1,9 @@
-import { hasQuorum } from '../configuration.js';
+import { isMajorityWith } from '../follower-commit.js';
 import { MAX_READ_ROUNDS, type ReadIndexDone } from '../leader-state.js';
 import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 import type { WaitingRead } from '../waiting-requests.js';
-import { confirmedRound, sendHeartbeatTo } from './append-entries.js';
+import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entries.js';
 
 /**
  * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an
@@ -15,7 +15,7 @@ export function beginReadRound(raft: Raft): void {
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
   for (const read of raft.waiting.takeReads()) raft.readRounds.add(confirmOrWaitOn(raft, read));
   if (!raft.readRounds.hasWaitingReads) return;
-  raft.readRounds.begin(raft.commitIndex);
+  raft.readRounds.begin(raft.readIndex);
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
 }
@@ -88,7 +88,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
     done(readIndex);
   };
   if (isConfirmedBy(raft, args.originId)) {
-    onRead(raft.commitIndex);
+    onRead(raft.readIndex);
     return;
   }
   raft.waiting.addRead({ deadline, done: onRead });
@@ -101,10 +101,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
  * majority, as among three voters, no later term had a leader when the reads began.
  */
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
-  return (
-    raft.hasCommittedInTerm() &&
-    hasQuorum(raft.configuration, (voter) => voter === raft.id || voter === origin)
-  );
+  return raft.hasCommittedInTerm() && isMajorityWith(raft, origin);
 }
 
 /**
@@ -115,5 +112,5 @@ function awaitCommitAt(raft: Raft, peer: MemberId, index: number): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
   progress.awaitCommit(index);
-  if (progress.needsCommitIndex(raft.commitIndex)) raft.scheduleTurn();
+  if (needsCommitIndex(raft, peer, progress)) raft.scheduleTurn();
 }

@@ -25,6 +25,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
         hintTerm: 0,
         needsSnapshot: false,
         isWatched: false,
+        hasFollowerCommit: false,
       };
       if (late === null) return Promise.resolve(reply);
       hasSentEntries ||= entries.length > 0;

@@ -47,7 +47,11 @@ export class Cluster {
     }
     this.network = new Network(this.members);
     this.network.onMalformed = (error) => (this.#violation ??= error);
-    this.network.onSend = (message) => this.sent.push(message);
+    this.network.onSend = (message) => {
+      const { from, rpc, call, isReply } = message;
+      this.sent.push(message);
+      if (!isReply) this.invariants.onRequest(from as Member, rpc, call.args as object);
+    };
     this.network.onReply = (from, rpc, args, reply) =>
       this.invariants.onReply(from as Member, rpc, args, reply);
   }

@@ -58,9 +58,11 @@ function wordsOfArgs(rpc: Message['rpc'], args: never): string {
     return ` last=${lastLogIndex}@${lastLogTerm}${leadershipTransfer ? ' transfer' : ''}`;
   }
   if (rpc === 'appendEntries') {
-    const { prevLogIndex, prevLogTerm, entries, leaderCommit, round } = args as AppendEntriesArgs;
+    const { prevLogIndex, prevLogTerm, entries, leaderCommit, leaderSavedIndex, round } =
+      args as AppendEntriesArgs;
+    const saved = leaderSavedIndex > leaderCommit ? ` saved=${leaderSavedIndex}` : '';
     const carried = entries.length > 0 ? ` entries=${positions(entries)}` : '';
-    return ` prev=${prevLogIndex}@${prevLogTerm}${carried} commit=${leaderCommit}${round > 0 ? ` round=${round}` : ''}`;
+    return ` prev=${prevLogIndex}@${prevLogTerm}${carried} commit=${leaderCommit}${saved}${round > 0 ? ` round=${round}` : ''}`;
   }
   if (rpc === 'installSnapshot') {
     const { snapshot, offset, data, done } = args as InstallSnapshotArgs;

@@ -52,6 +52,7 @@ export function append(
     leaderCommit: 0,
     round: 0,
     replicatedIndex: 0,
+    leaderSavedIndex: 0,
     ...args,
     entries,
   };

@@ -1,0 +1,95 @@
+// Between zones, round trips are most of the time of a request. Here nothing else takes time.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import { Member } from '../../src/member/member.js';
+import { Deployment, PERSISTENT } from '../member/self-managed-cluster.js';
+import type { Host } from './cluster.js';
+import { raftOf } from './raft-of.js';
+import type { Simulation } from './simulation.js';
+
+const ROUND_TRIP_MS = 40;
+const FAST_DISK = { disk: { writeMs: 0.001, syncMs: 0.001 } };
+
+/** A leader, a follower and a learner, with the same distance between all members. */
+async function apart(voters: number) {
+  const deployment = await Deployment.start({ ...PERSISTENT, voters }, voters, 1, FAST_DISK);
+  const { sim } = deployment;
+  const [learner] = (await deployment.add(1)) as [Host];
+  const [leader, follower] = deployment.voters as [Host, Host];
+  assert.equal(deployment.voters.length, voters);
+  await sim.settle();
+  sim.cluster.links.fate = () => [ROUND_TRIP_MS / 2];
+  return { sim, leader, follower, learner };
+}
+
+async function roundTripsOf(sim: Simulation, request: () => Promise<unknown>): Promise<number> {
+  await sim.pass(5 * ROUND_TRIP_MS);
+  const startMs = sim.scheduler.nowMs;
+  await sim.finish('the request', request());
+  return Math.round((2 * (sim.scheduler.nowMs - startMs)) / ROUND_TRIP_MS) / 2;
+}
+
+async function countRoundTrips(voters: number) {
+  const { sim, ...hosts } = await apart(voters);
+  const counts: Record<string, { read: number; write: number }> = {};
+  for (const [kind, host] of Object.entries(hosts)) {
+    counts[kind] = {
+      read: await roundTripsOf(sim, () => sim.oracle.read(sim.member(host), { key: 'key' })),
+      write: await roundTripsOf(sim, () => sim.propose(host, 'key', 'value')),
+    };
+  }
+  return counts;
+}
+
+test('among three voters, a read and a write take one round trip at each voter', async () => {
+  assert.deepEqual(await countRoundTrips(3), {
+    leader: { read: 1, write: 1 },
+    follower: { read: 1, write: 1 },
+    learner: { read: 2, write: 2 },
+  });
+});
+
+test('among five voters, they take two at a follower', async () => {
+  assert.deepEqual(await countRoundTrips(5), {
+    leader: { read: 1, write: 1 },
+    follower: { read: 2, write: 2 },
+    learner: { read: 2, write: 2 },
+  });
+});
+
+test('the leader renews no lease whose revocation a follower has answered', async () => {
+  const { sim, leader, follower } = await apart(3);
+  const { id } = await sim.finish('the grant', sim.member(leader).leaseGrant(60, 0n));
+  const { applier } = Member.inspect(sim.member(leader));
+  const apply = applier.apply.bind(applier);
+  applier.apply = (entries) => sim.sleep(5 * ROUND_TRIP_MS).then(() => apply(entries));
+
+  await sim.finish('the revocation', sim.member(follower).leaseRevoke(id));
+  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leaseKeepAlive(id));
+  assert.equal(ttlSeconds, 0);
+});
+
+test('the leader does not hand over a lock from its own data while a follower is ahead', async () => {
+  const { sim, leader, follower } = await apart(3);
+  await sim.put(follower, 'key', 'value');
+  assert.equal(sim.member(leader).isUpToDate, false);
+  await sim.pass(ROUND_TRIP_MS);
+  assert.equal(sim.member(leader).isUpToDate, true);
+});
+
+test('a read does not wait for announced entries that the next leader lacks', async () => {
+  const { sim, leader, follower } = await apart(3);
+  const { links } = sim.cluster;
+  // The entries wait on their own connection, and the leader dies before they arrive.
+  links.fate = (from, _to, _now, _bytes, isForEntries) =>
+    from === leader.index && isForEntries ? [] : [ROUND_TRIP_MS / 2];
+  for (const progress of raftOf(sim.member(leader)).progress.values()) progress.isWatched = true;
+  for (const key of ['a', 'b', 'c']) void sim.propose(leader, key, 'lost');
+  await sim.pass(1);
+  const read = sim.spawn(sim.oracle.read(sim.member(follower), { key: 'a' }));
+  await sim.pass(1.5 * ROUND_TRIP_MS);
+  assert.equal(Member.inspect(sim.member(follower)).applier.waiters.size, 1);
+
+  sim.cluster.crash(leader, 'kill');
+  await sim.finish('the read', read);
+});
