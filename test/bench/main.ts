@@ -7,7 +7,7 @@ import { measureEmbedded } from './embedded.js';
 import { measureKeys } from './keys.js';
 import { measureLeases } from './leases.js';
 import { measureLocks } from './locks.js';
-import { drawPicture, PICTURED_LOADS } from './picture.js';
+import { drawPicture, nameApart, PICTURED_LOADS, PICTURED_RTT_MS } from './picture.js';
 import { coreTimes } from './process-usage.js';
 import { renderResults, resultsAsJson } from './report.js';
 import {
@@ -37,7 +37,8 @@ In place of that:
     --updates N      updates per second (default 80)
     --minutes N      length of each measurement (default 1). Prints memory and disk each minute
     --secure         with TLS and users
-  --picture FILE   the steady load and three rows at full load, drawn as SVG
+    --rtt MS         a round trip between two members takes so much longer, as between zones
+  --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with so many keys; one round by default. --only sorted or random: the order of the writes
   --leases N       what so many leases cost
   --watches N      what so many watches cost
@@ -59,6 +60,7 @@ const { values } = parseArgs({
     updates: { type: 'string', default: '80' },
     minutes: { type: 'string', default: '1' },
     secure: { type: 'boolean', default: false },
+    rtt: { type: 'string', default: '0' },
     picture: { type: 'string' },
     keys: { type: 'string' },
     leases: { type: 'string' },
@@ -86,6 +88,7 @@ const steady: SteadyOptions = {
   updatesPerSecond: Number(values.updates),
   minutes: Number(values.minutes),
   isSecure: values.secure,
+  rttMs: Number(values.rtt),
 };
 const isOneRound = values.quick || values.keys !== undefined || steady.minutes > 1;
 const rounds = Number(values.rounds ?? (isOneRound ? 1 : 3));
@@ -135,7 +138,12 @@ for (let round = 0; round < rounds; round++) {
     const full = values.steady ? null : await runRound(inTurn, timing, PICTURED_LOADS);
     for (const one of inTurn) {
       const loads = full?.get(one.name)?.loads ?? new Map<string, Measurement>();
-      results.get(one.name)?.push({ loads, figures: await measureSteady(one, steady) });
+      const figures = await measureSteady(one, steady);
+      if (full) {
+        const apart = await measureSteady(one, { ...steady, rttMs: PICTURED_RTT_MS });
+        for (const [name, value] of apart) figures.set(nameApart(name), value);
+      }
+      results.get(one.name)?.push({ loads, figures });
     }
   } else if (values.keys === undefined) {
     for (const [name, result] of await runRound(inTurn, timing, values.only)) {

@@ -18,8 +18,22 @@ const rate = (label: string, name: string): Row => ({
   valueOf: ({ loads }) => loads.get(name)?.perSecond,
 });
 
+export const PICTURED_RTT_MS = 20;
+
+/** The name of a figure of the steady load that was measured with PICTURED_RTT_MS. */
+export function nameApart(name: string): string {
+  return `${PICTURED_RTT_MS} ms apart: ${name}`;
+}
+
 const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
-  'Steady load, like a small Kubernetes control plane (less is better)': [
+  [`Load of a small Kubernetes control plane, members ${PICTURED_RTT_MS} ms apart (less is better)`]:
+    [
+      figure('get, median', ' ms', nameApart('get, p50 ms')),
+      figure('update, median', ' ms', nameApart('update, p50 ms')),
+      figure('update, 99th percentile', ' ms', nameApart('update, p99 ms')),
+      figure('update to its event, median', ' ms', nameApart('update to its event, p50 ms')),
+    ],
+  'The same load on loopback (less is better)': [
     figure('get, median', ' ms', 'get, p50 ms'),
     figure('get, 99th percentile', ' ms', 'get, p99 ms'),
     figure('update, median', ' ms', 'update, p50 ms'),
@@ -27,7 +41,7 @@ const SECTIONS: Readonly<Record<string, readonly Row[]>> = {
     figure('CPU time of all members', ' s', 'CPU of all members, s'),
     figure('memory of a member', ' MiB', 'memory of the largest member, MiB'),
   ],
-  'Full load (more is better)': [
+  'Full load on loopback (more is better)': [
     rate('gets, 1,000 at a time', 'range c10m100'),
     rate('puts, 1,000 at a time', 'put c10m100'),
     rate('puts, one at a time', 'put c1m1'),

@@ -1,5 +1,5 @@
 import { setTimeout as sleep } from 'node:timers/promises';
-import { callOnce, Cluster, type Program } from '../cluster/harness.js';
+import { callOnce, Cluster, type ClusterOptions, type Program } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { killLeader } from './failover.js';
@@ -42,7 +42,7 @@ export interface RoundResult {
   readonly figures: Map<string, number>;
 }
 
-const MEMBERS = 3;
+export const MEMBERS = 3;
 const CONTENDERS = 64;
 /** Much more than a round writes. raftkv has no such limit. */
 const QUOTA_BYTES = 8 * 2 ** 30;
@@ -155,15 +155,15 @@ export async function runRound(
 /** The members are not started yet. */
 export async function prepareCluster(
   { program, executable, hasSecret = false }: Contestant,
-  peerScheme: 'http' | 'https' = 'http',
+  peers: Pick<ClusterOptions, 'peerScheme' | 'argsOf'> = {},
 ): Promise<Cluster> {
   const extraArgs = program === 'etcd' ? ['--quota-backend-bytes', String(QUOTA_BYTES)] : [];
   const cluster = await Cluster.prepare({
     program,
     members: MEMBERS,
     extraArgs,
-    peerScheme,
     hasSecret,
+    ...peers,
   });
   if (executable !== undefined) {
     for (const member of cluster.members) member.executable = executable;

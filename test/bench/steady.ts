@@ -4,11 +4,11 @@ import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { makeCertificate } from '../../src/tls/make-certificate.js';
-import { copyOf, missing, run } from '../clients/programs.js';
 import type { Cluster } from '../cluster/harness.js';
 import { callOnce } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { auth } from '../wire/etcd-messages.js';
+import { buildGo, prepareClusterApart } from './distance.js';
 import { percentile } from './load.js';
 import { usageOf, usageOfAll } from './process-usage.js';
 import { type Contestant, prepareCluster } from './round.js';
@@ -18,6 +18,8 @@ export interface SteadyOptions {
   readonly minutes: number;
   /** With TLS between all processes, and with authentication. */
   readonly isSecure: boolean;
+  /** Added to each round trip between two members. */
+  readonly rttMs: number;
 }
 
 /** The kinds of latencies that the load reports, and the names of their rows. */
@@ -41,10 +43,13 @@ const DAY_MS = 86_400_000;
  */
 export async function measureSteady(
   contestant: Contestant,
-  { updatesPerSecond, minutes, isSecure }: SteadyOptions,
+  { updatesPerSecond, minutes, isSecure, rttMs }: SteadyOptions,
 ): Promise<Map<string, number>> {
-  const program = await buildLoad();
-  const cluster = await prepareCluster(contestant, isSecure ? 'https' : 'http');
+  const program = await buildGo('steady');
+  const peerScheme = isSecure ? 'https' : 'http';
+  const cluster = await (rttMs > 0
+    ? prepareClusterApart(contestant, peerScheme, rttMs)
+    : prepareCluster(contestant, { peerScheme }));
   try {
     const connection = isSecure ? await startSecure(cluster) : await startPlain(cluster);
     const args = [...connection, `--updates=${updatesPerSecond}`, `--window=${minutes}m`];
@@ -52,14 +57,6 @@ export async function measureSteady(
   } finally {
     await cluster.destroy();
   }
-}
-
-async function buildLoad(): Promise<string> {
-  const reason = missing('go');
-  if (reason) throw new Error(`--steady uses the Go client of etcd, which needs Go (${reason})`);
-  const cwd = copyOf('go');
-  await run('go', ['build', '-o', 'steady-load', './steady'], { cwd });
-  return join(cwd, 'steady-load');
 }
 
 /** @returns the arguments with which the load connects */

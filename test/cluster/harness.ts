@@ -16,7 +16,7 @@ import { freePort } from './ports.js';
 /** `join`: with `--join` and a peer secret. `static`: with `--initial-cluster`. */
 export type Bootstrap = 'join' | 'static';
 
-interface ClusterOptions {
+export interface ClusterOptions {
   readonly program: Program;
   readonly members: number;
   /** Default: static, which is all that etcd has. */

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { DISK_FAULTS } from './nemesis.js';
-import { drawMembership, type Profile } from './profile.js';
+import { drawMembership, drawProfile, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
 import { runBootstrapSeed } from './self-managed/run-bootstrap.js';
 import { runRepairSeed } from './self-managed/run-repair.js';
@@ -21,6 +21,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --repair         static and self-managed clusters that lose their majority. Likewise
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
+  --leader-disk    in every seed, the disk of the leader is often slow, or fails
   --disk-fault F   in every seed: all, ${Object.keys(DISK_FAULTS).join(', ')}
 `;
 
@@ -37,6 +38,7 @@ const { values: options } = parseArgs({
     repair: { type: 'boolean' },
     members: { type: 'string' },
     membership: { type: 'boolean' },
+    'leader-disk': { type: 'boolean' },
     'disk-fault': { type: 'string' },
     help: { type: 'boolean' },
   },
@@ -50,7 +52,9 @@ function profileOf(seed: number): Partial<Profile> {
   if (diskFault && names.length === 0) {
     throw new RangeError(`unknown disk fault "${diskFault}"; see --help`);
   }
+  const { faults } = drawProfile(new SeededRandom(BigInt(seed)));
   return {
+    ...(options['leader-disk'] && { faults: { ...faults, 'disk of the leader': 1_500 } }),
     ...(members && { members: Number(members) }),
     ...(membership && { membership: drawMembership(new SeededRandom(BigInt(seed))) }),
     ...(diskFault && {
@@ -70,6 +74,7 @@ async function main(): Promise<void> {
     options.repair && '--repair',
     members && `--members ${members}`,
     membership && '--membership',
+    options['leader-disk'] && '--leader-disk',
     diskFault && `--disk-fault "${diskFault}"`,
   ];
   const counts = new Map<string, number>();

@@ -73,6 +73,19 @@ export const FAULTS = {
   'disk stall': ({ sim, target, holdMs }) =>
     void (target.volume.stalledUntilMs = sim.scheduler.nowMs + holdMs / 2),
   'disk failure': ({ target }) => void (target.volume.failNextWrite = true),
+  /** Followers store entries that the leader's disk lacks, and then perhaps never gets. */
+  'disk of the leader'(strike) {
+    const { sim, leader, random, holdMs } = strike;
+    const stallMs = holdMs / 10;
+    leader.volume.stalledUntilMs = sim.scheduler.nowMs + stallMs;
+    const end = random.pick(['recovery', 'failure', 'power failure']);
+    if (end === 'failure') leader.volume.failNextWrite = true;
+    if (end !== 'power failure') return;
+    later({ ...strike, holdMs: random.real(0, stallMs) }, () => {
+      strike.cluster.crash(leader, 'power');
+      strike.cluster.bootAfter(holdMs / 2, leader);
+    });
+  },
   'leadership transfer'({ sim, leader, target, random }) {
     const id = random.chance(0.3) ? undefined : target.id;
     // The transfer may fail. Only the invariants count.
