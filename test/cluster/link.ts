@@ -56,6 +56,8 @@ export class Link {
   target = 0;
   /** In each direction. */
   bytesPerSecond = 1_000_000_000;
+  /** In each direction, at least. */
+  delayMs = 0;
   readonly #sockets = new Set<Socket>();
   readonly #incoming = new Direction(this);
   readonly #outgoing = new Direction(this);
@@ -86,7 +88,7 @@ export class Link {
     from.setNoDelay(true);
     from.on('data', (bytes: Buffer) => {
       from.pause();
-      direction.send({ to, bytes, onEmpty: () => from.resume() });
+      setTimeout(() => direction.send({ to, bytes, onEmpty: () => from.resume() }), this.delayMs);
     });
     from.on('error', () => from.destroy());
     from.on('close', () => {

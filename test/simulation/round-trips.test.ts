@@ -84,9 +84,9 @@ test('a read does not wait for announced entries that the next leader lacks', as
   links.fate = (from, _to, _now, _bytes, isForEntries) =>
     from === leader.index && isForEntries ? [] : [ROUND_TRIP_MS / 2];
   for (const progress of raftOf(sim.member(leader)).progress.values()) progress.isWatched = true;
-  for (const key of ['a', 'b', 'c']) void sim.propose(leader, key, 'lost');
+  for (let count = 0; count < 50; count++) void sim.propose(leader, 'key', 'lost');
   await sim.pass(1);
-  const read = sim.spawn(sim.oracle.read(sim.member(follower), { key: 'a' }));
+  const read = sim.spawn(sim.oracle.read(sim.member(follower), { key: 'key' }));
   await sim.pass(1.5 * ROUND_TRIP_MS);
   assert.equal(Member.inspect(sim.member(follower)).applier.waiters.size, 1);
 
