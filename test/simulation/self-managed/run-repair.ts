@@ -59,7 +59,10 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   world.scheduler.note(JSON.stringify(profile));
   const replicas = world.add(profile.replicas, 10);
   for (const replica of replicas) world.addresses.assign(replica);
+  // All replicas must agree at the same moment. While lookups fail, that has no time limit.
+  world.addresses.faults = { ...profile.discovery, failure: 0 };
   await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
+  world.addresses.faults = profile.discovery;
   const latest = (): Cluster => clusters.established[0]!.latestDescendant;
   // As in etcd, empty static members that are cut off would otherwise bootstrap a second cluster.
   for (const replica of replicas) replica.clusterState = 'existing';
