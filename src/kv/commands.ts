@@ -167,9 +167,12 @@ export function publicationOf(payload: Buffer): Member | null {
   return requestOf(payload, CommandKind.publishMember, Member);
 }
 
-/** The id of the lease that a command `leaseRevoke` ends. Otherwise undefined. */
-export function revokedLeaseOf(payload: Buffer): bigint | undefined {
-  return requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest)?.ID;
+/** Whether `payload` revokes one of the leases, or deletes a user, which may end any lease. */
+export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
+  const revocation = requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
+  if (revocation) return ids.has(revocation.ID);
+  const change = requestOf(payload, CommandKind.auth, { decode: decodeAuthCommand });
+  return change?.operation === AuthOperation.userDelete;
 }
 
 function requestOf<T>(

@@ -61,8 +61,8 @@ export interface MemberApi {
   readonly consensus: { readonly configuration: Configuration };
   /**
    * Whether this member is the leader, and has applied everything that was committed until an
-   * election timeout ago. If a lease exists here, it has not expired: a new leader extends all
-   * leases by an election timeout.
+   * election timeout ago, and all that its followers may have committed since. If a lease exists
+   * here, it has not expired: a new leader extends all leases by an election timeout.
    */
   readonly isUpToDate: boolean;
   /**

@@ -9,7 +9,8 @@ import type { LogIndex, MemberId, Term } from './messages.js';
  * a round trip before the leader could tell it. README.md has the argument.
  */
 
-interface Voter {
+/** What these rules read of class `Raft`. */
+interface State {
   readonly id: MemberId;
   readonly currentTerm: Term;
   readonly log: RaftLog;
@@ -19,24 +20,24 @@ interface Voter {
 }
 
 /** Whether this leader and `peer` are a majority, as among three voters. */
-export function isMajorityWith({ id, log }: Voter, peer: MemberId): boolean {
+export function isMajorityWith({ id, log }: State, peer: MemberId): boolean {
   return hasQuorum(log.configuration, (voter) => voter === id || voter === peer);
 }
 
 /** On the leader: the index through which `peer` may commit what it has stored. 0: it may not. */
-export function announceableIndex(leader: Voter, peer: MemberId, progress: Progress): LogIndex {
+export function announceableIndex(leader: State, peer: MemberId, progress: Progress): LogIndex {
   const { log, commitIndex, disk } = leader;
-  const isChanging = log.configurationIndex > commitIndex || !!log.configuration.outgoingVoters;
+  const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
   // Reads wait for what was announced. So it is announced only to a peer that gains by it.
-  const gains = progress.isAwaitingCommit && progress.hasFollowerCommit;
-  if (isChanging || !gains || progress.mode !== 'replicate') return 0;
+  const isUseful = progress.isAwaitingCommit && progress.hasFollowerCommit;
+  if (isChanging || !isUseful || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
-  // A peer that does not reply is sent no further entries, and so no further announcements.
+  // Only entries that were sent to the peer, so that one which does not reply is not flooded.
   return Math.min(disk.savedIndex, progress.nextIndex - 1);
 }
 
 /** On a follower: the last entry on both disks, if it is of the leader's own term. Otherwise 0. */
-export function committedWithLeader(follower: Voter): LogIndex {
+export function committedWithLeader(follower: State): LogIndex {
   const { leaderSavedIndex, disk, log, currentTerm } = follower;
   const index = Math.min(leaderSavedIndex, disk.savedIndex);
   return log.termAt(index) === currentTerm ? index : 0;

@@ -69,8 +69,9 @@ export class Progress {
    * commits up to it at once.
    */
   awaitedCommitIndex: LogIndex = 0;
-  /** As in its latest successful reply. */
+  /** Clients watch keys at the peer, according to its latest reply. */
   isWatched = false;
+  /** The peer has replied that it understands `leaderSavedIndex`. */
   hasFollowerCommit = false;
 
   /**

@@ -118,7 +118,7 @@ export class Raft {
   /**
    * A message with the new commit index is about to be sent to the peers: see announceCommitIndex.
    */
-  isAnnouncingCommit = false;
+  isCommitMessageDue = false;
 
   isCompacting = false;
 
@@ -398,10 +398,10 @@ export class Raft {
 
   /**
    * Commits what a majority has on disk, if it is of the leader's own term, together with
-   * everything before it (§5.3, §5.4.2). For followers, see follower-commit.ts.
+   * everything before it (§5.3, §5.4.2).
    */
   advanceCommitIndex(): void {
-    if (this.role !== 'leader') return this.raiseCommitIndex(committedWithLeader(this));
+    if (this.role !== 'leader') return;
     const index = commitsAlone(this)
       ? Math.min(this.disk.savedIndex, this.log.configurationIndex)
       : quorumReached(this.configuration, (voter) => this.#matchIndexOf(voter));
@@ -473,6 +473,7 @@ export class Raft {
 
   onSaved(): void {
     this.advanceCommitIndex();
+    this.raiseCommitIndex(committedWithLeader(this));
     this.commitAdvanced.notifyAll();
     if (this.progress.size > 0) this.scheduleTurn(); // followers may wait for this disk
   }

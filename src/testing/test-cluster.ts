@@ -339,7 +339,7 @@ export class TestCluster implements AsyncDisposable {
       return (
         member !== null &&
         member.status().leaderId === leader.id &&
-        member.consensus.lastApplied >= led.consensus.commitIndex
+        member.consensus.lastApplied >= led.consensus.readIndex
       );
     });
   }

@@ -1,7 +1,15 @@
 // Between zones, round trips are most of the time of a request. Here nothing else takes time.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { AuthOperation, CommandKind, encodeAuthCommand } from '../../src/kv/commands.js';
+import { promised } from '../../src/member/api.js';
+import { AS_ROOT } from '../../src/member/auth.js';
 import { Member } from '../../src/member/member.js';
+import {
+  AuthUserAddRequest,
+  AuthUserDeleteRequest,
+  AuthUserGrantRoleRequest,
+} from '../../src/rpc/generated/etcdserverpb.js';
 import { Deployment, PERSISTENT } from '../member/self-managed-cluster.js';
 import type { Host } from './cluster.js';
 import { raftOf } from './raft-of.js';
@@ -57,15 +65,44 @@ test('among five voters, they take two at a follower', async () => {
   });
 });
 
+function applyLate(sim: Simulation, host: Host): void {
+  const { applier } = Member.inspect(sim.member(host));
+  const apply = applier.apply.bind(applier);
+  applier.apply = (entries) => sim.sleep(5 * ROUND_TRIP_MS).then(() => apply(entries));
+}
+
 test('the leader renews no lease whose revocation a follower has answered', async () => {
   const { sim, leader, follower } = await apart(3);
   const { id } = await sim.finish('the grant', sim.member(leader).leaseGrant(60, 0n));
-  const { applier } = Member.inspect(sim.member(leader));
-  const apply = applier.apply.bind(applier);
-  applier.apply = (entries) => sim.sleep(5 * ROUND_TRIP_MS).then(() => apply(entries));
+  applyLate(sim, leader);
 
   await sim.finish('the revocation', sim.member(follower).leaseRevoke(id));
   const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leaseKeepAlive(id));
+  assert.equal(ttlSeconds, 0);
+});
+
+test('nor one that has ended with its user', async () => {
+  const { sim, leader, follower } = await apart(3);
+  const [member, asRoot] = [sim.member(follower), { caller: AS_ROOT }];
+  const change = (operation: AuthOperation, request: Uint8Array) => {
+    const command = encodeAuthCommand(operation, request);
+    const applied = promised((done) => member.propose(CommandKind.auth, command, asRoot, done));
+    return sim.finish('the change', applied);
+  };
+  for (const name of ['root', 'user']) {
+    const request = AuthUserAddRequest.encode({ name, options: { noPassword: true } });
+    await change(AuthOperation.userAdd, request);
+  }
+  const role = AuthUserGrantRoleRequest.encode({ user: 'root', role: 'root' });
+  await change(AuthOperation.userGrantRole, role);
+  await change(AuthOperation.enable, Buffer.alloc(0));
+  const asUser = { caller: { user: 'user', revision: null } };
+  const { id } = await sim.finish('the grant', member.leaseGrant(60, 0n, asUser));
+  await sim.pass(ROUND_TRIP_MS);
+  applyLate(sim, leader);
+
+  await change(AuthOperation.userDelete, AuthUserDeleteRequest.encode({ name: 'user' }));
+  const { ttlSeconds } = await sim.finish('the renewal', member.leaseKeepAlive(id, asRoot));
   assert.equal(ttlSeconds, 0);
 });
 

@@ -217,3 +217,16 @@ test('a transaction that only compares does not answer from a member that lags',
   assert.deepEqual((await cluster.run(failed)).results, []);
   await cluster.close();
 });
+
+test('after settle() the leader has a write that a follower has answered', async (t) => {
+  const cluster = await testCluster();
+  t.after(() => cluster.close());
+  const leader = cluster.coordinator(cluster.leader());
+  const follower = cluster.coordinator(cluster.members.find((name) => name !== cluster.leader()));
+  for (let round = 0; round < 10; round++) {
+    await cluster.run(follower.put('key', String(round)));
+    await cluster.settle();
+    const entry = await cluster.run(leader.get('key', { serializable: true }));
+    assert.equal(entry?.value, String(round));
+  }
+});

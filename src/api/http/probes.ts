@@ -68,7 +68,7 @@ export function probes(
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 
-  // Reads need only heartbeats, so they work while the disks of a majority hang.
+  // Reads may work while the disks of a majority hang, because heartbeats confirm them.
   const commit: Check = async () => {
     const health = await member.recentHealth();
     if (health && health.tolerance < 0) throw new Error('no majority of the voters stores entries');

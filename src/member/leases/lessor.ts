@@ -1,4 +1,4 @@
-import { CommandKind, revokedLeaseOf } from '../../kv/commands.js';
+import { CommandKind, mayEndLease } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
@@ -87,16 +87,17 @@ export class Lessor {
 
   /**
    * As in etcd, clients can renew their leases while a large command is applied. But an entry that
-   * is still to be applied here may grant or revoke the lease, and a follower may have answered it.
+   * is still to be applied here may grant or end the lease, and a follower may have answered it.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus } = this.context;
     const { leases, appliedIndex } = kv();
-    const revoked = new Set<bigint | undefined>();
+    if (!requests.every(({ id, isRenewal }) => isRenewal && leases.find(id))) return false;
+    const ids = new Set(requests.map(({ id }) => id));
     for (let index = appliedIndex + 1; index <= readIndex; index++) {
-      revoked.add(revokedLeaseOf(consensus.log.at(index).payload));
+      if (mayEndLease(consensus.log.at(index).payload, ids)) return false;
     }
-    return requests.every(({ id, isRenewal }) => isRenewal && leases.find(id) && !revoked.has(id));
+    return true;
   }
 
   #answer(requests: readonly LeaseTimeRequest[]): number[] {

@@ -1,6 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { quorumReached } from '../configuration.js';
-import { announceableIndex } from '../follower-commit.js';
+import { announceableIndex, committedWithLeader } from '../follower-commit.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
   AppendEntriesArgs,
@@ -53,12 +53,13 @@ const COMMIT_DELAY_MS = 10;
 
 /**
  * Sends the commit index to a peer that lacks it: at once if a request or a watch of that peer
- * waits for it. Otherwise it travels with the next entries, if they follow soon.
+ * waits for it. Otherwise it travels with the next entries, if they follow soon. The same message
+ * carries the index for the follower commit.
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (needsCommitIndex(raft, peer, progress)) {
     sendHeartbeatTo(raft, peer);
-  } else if (!progress.knowsCommitIndex(raft.commitIndex) && !raft.isAnnouncingCommit) {
+  } else if (!progress.knowsCommitIndex(raft.commitIndex) && !raft.isCommitMessageDue) {
     raft.spawn(() => announceLater(raft));
   }
 }
@@ -78,9 +79,9 @@ export function isCommitAwaited(raft: Raft): boolean {
 }
 
 async function announceLater(raft: Raft): Promise<void> {
-  raft.isAnnouncingCommit = true;
+  raft.isCommitMessageDue = true;
   await raft.ports.clock.sleep(COMMIT_DELAY_MS);
-  raft.isAnnouncingCommit = false;
+  raft.isCommitMessageDue = false;
   if (raft.stopped || raft.role !== 'leader') return;
   for (const [peer, progress] of raft.progress) {
     if (!progress.knowsCommitIndex(raft.commitIndex)) sendHeartbeatTo(raft, peer);
@@ -365,7 +366,7 @@ export function handleAppendEntries(
   raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it
   raft.raiseCommitIndex(Math.min(args.leaderCommit, matching));
   raft.leaderSavedIndex = Math.max(raft.leaderSavedIndex, args.leaderSavedIndex);
-  raft.advanceCommitIndex();
+  raft.raiseCommitIndex(committedWithLeader(raft));
   raft.leaderReplicatedIndex = args.replicatedIndex;
   const { currentTerm: term, neededSnapshot } = raft;
   return {
