@@ -167,8 +167,9 @@ export function publicationOf(payload: Buffer): Member | null {
   return requestOf(payload, CommandKind.publishMember, Member);
 }
 
-/** Whether `payload` revokes one of the leases, or deletes a user, which may end any lease. */
+/** Whether `payload` revokes one of the leases. A restore, or a deletion of a user, may end any. */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
+  if (kindOf(payload) === CommandKind.restore) return true;
   const revocation = requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
   if (revocation) return ids.has(revocation.ID);
   const change = requestOf(payload, CommandKind.auth, { decode: decodeAuthCommand });

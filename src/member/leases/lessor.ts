@@ -90,11 +90,11 @@ export class Lessor {
    * is still to be applied here may grant or end the lease, and a follower may have answered it.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
-    const { kv, consensus } = this.context;
-    const { leases, appliedIndex } = kv();
+    const { kv, consensus, lastApplied } = this.context;
+    const { leases } = kv();
     if (!requests.every(({ id, isRenewal }) => isRenewal && leases.find(id))) return false;
     const ids = new Set(requests.map(({ id }) => id));
-    for (let index = appliedIndex + 1; index <= readIndex; index++) {
+    for (let index = lastApplied() + 1; index <= readIndex; index++) {
       if (mayEndLease(consensus.log.at(index).payload, ids)) return false;
     }
     return true;
