@@ -178,7 +178,7 @@
 
 # ---- Maintenance ----
 
-# Storage limit of the key space in bytes, the same on all members. Above it, only reads and deletes are accepted. 0: 2 GiB; negative: no limit.
+# Storage limit of the key space, such as 4Gi, the same on all members. Above it, only reads and deletes are accepted. 0: 2 GiB; negative: no limit.
 # quota-backend-bytes: 0
 
 # Interpretation of --auto-compaction-retention: periodic (time) or revision (number of revisions).
@@ -216,7 +216,7 @@
 
 # ---- Limits ----
 
-# Maximum size of a client request in bytes, up to 60 MiB. Must be the same on all members.
+# Maximum size of a client request, up to 60 MiB. Must be the same on all members.
 # max-request-bytes: 1572864
 
 # Maximum number of operations in a transaction.

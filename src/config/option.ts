@@ -114,6 +114,24 @@ export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): 
   };
 }
 
+/** A number of bytes, or a quantity as in Kubernetes, with an optional B: 4Gi, 4GiB, 500M. */
+export function size(leastBytes = -Infinity): Kind<number> {
+  return {
+    label: 'size',
+    parse(given, name) {
+      const [, number, prefix, binary] =
+        /^(\d+(?:\.\d+(?! ?B?$))?) ?(?:([kKMGT])(i)?B?|B)$/.exec(given) ?? [];
+      const power = prefix === undefined ? 0 : 1 + 'KMGT'.indexOf(prefix.toUpperCase());
+      const unitBytes = (binary === undefined ? 1000 : 1024) ** power;
+      const bytes = parseGoInteger(given) ?? Math.round(Number(number) * unitBytes);
+      if (Number.isSafeInteger(bytes) && bytes >= leastBytes) return bytes;
+      throw new ConfigError(
+        `${name}: expected a size such as 1048576, 512Mi, 4GiB or 2GB, found "${given}"`,
+      );
+    },
+  };
+}
+
 export const voterCount: Kind<number> = {
   label: 'number',
   parse(given, name) {

@@ -201,7 +201,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--peer-cert-allowed-cn=a --peer-cert-allowed-hostname=b', /cannot be used together/],
     [
       '--quota-backend-bytes=much',
-      /^--quota-backend-bytes: expected a whole number, found "much"$/,
+      /^--quota-backend-bytes: expected a size such as .*, found "much"$/,
     ],
     [
       '--auto-compaction-retention=soon',

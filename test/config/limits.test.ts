@@ -5,6 +5,7 @@ import { parse } from 'yaml';
 import { heapLimits, MIN_CONTAINER_BYTES } from '../../src/config/heap.js';
 import { DEFAULT_PROGRESS_INTERVAL_MS } from '../../src/api/services/watch.js';
 import { DEFAULT_QUOTA_BYTES } from '../../src/config/groups/maintenance.js';
+import { options } from '../../src/config/options.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import {
   MAX_MESSAGE_BYTES,
@@ -142,4 +143,20 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
   assert.deepEqual(heapLimits(2048 * MIB, heapMib), free);
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
+});
+
+test('each option in bytes takes the units of Kubernetes, with or without a B', () => {
+  const sizes = Object.values(options).filter(({ flag }) => flag.endsWith('-bytes'));
+  assert.ok(sizes.length > 1);
+  for (const { read } of sizes) {
+    const valuesOf = (texts: string) => texts.split(',').map((text) => read(text, 'size'));
+    assert.deepEqual(valuesOf('4Gi,4GiB,4 GiB,4096Mi,0x100000000'), Array(5).fill(2 ** 32));
+    assert.deepEqual(valuesOf('1.5Ki,2k,2KB,8.2M,1TB,7B'), [1536, 2000, 2000, 8_200_000, 1e12, 7]);
+    // In Kubernetes, m is a thousandth.
+    for (const wrong of ['512m', '4Gb', '1.5', '0.1B', 'Gi', '4GiGi', '9999999Ti']) {
+      assert.throws(() => read(wrong, 'size'), /size: expected a size such as .*512Mi/, wrong);
+    }
+  }
+  assert.throws(() => options.maxRequestBytes.read('-1', 'size'), /expected a size/);
+  assert.equal(options.quotaBackendBytes.read('-1', 'size'), -1);
 });

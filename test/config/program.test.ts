@@ -83,7 +83,7 @@ const mistakes: readonly (readonly [GivenByProgram, RegExp])[] = [
     { heartbeatIntervalMs: NaN },
     /^heartbeatIntervalMs: expected a duration such as .*, found "NaN"/,
   ],
-  [{ maxRequestBytes: 1.5 }, /^maxRequestBytes: expected a whole number/],
+  [{ maxRequestBytes: 1.5 }, /^maxRequestBytes: expected a size/],
   [
     { snapshotCount: null },
     /^snapshotCount: expected a string, number, boolean, array or object, found null/,

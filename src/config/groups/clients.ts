@@ -7,6 +7,7 @@ import {
   oneOf,
   option,
   optionalUrls,
+  size,
   UINT32,
   wholeNumber,
 } from '../option.js';
@@ -18,10 +19,10 @@ export const MIN_PROGRESS_INTERVAL_MS = 100;
 export const limits = {
   maxRequestBytes: option({
     flag: 'max-request-bytes',
-    kind: wholeNumber(0),
+    kind: size(0),
     defaultText: '1572864',
     help:
-      `Maximum size of a client request in bytes, up to ${MOST_REQUEST_BYTES / MIB} MiB. ` +
+      `Maximum size of a client request, up to ${MOST_REQUEST_BYTES / MIB} MiB. ` +
       'Must be the same on all members.',
   }),
   maxTxnOps: option({

@@ -6,6 +6,7 @@ import {
   file,
   oneOf,
   option,
+  size,
   text,
   wholeNumber,
 } from '../option.js';
@@ -19,10 +20,10 @@ export const DEFAULT_RETENTION_HOURS = 1;
 export const maintenance = {
   quotaBackendBytes: option({
     flag: 'quota-backend-bytes',
-    kind: wholeNumber(),
+    kind: size(),
     defaultText: '0',
     help:
-      'Storage limit of the key space in bytes, the same on all members. Above it, ' +
+      'Storage limit of the key space, such as 4Gi, the same on all members. Above it, ' +
       'only reads and deletes are accepted. ' +
       `0: ${DEFAULT_QUOTA_BYTES / GIB} GiB; negative: no limit.`,
   }),
