@@ -129,6 +129,10 @@ export default tseslint.config(
   },
   { files: ['**/*.js', '**/*.mjs'], extends: [tseslint.configs.disableTypeChecked] },
   {
+    files: ['config/helm/scripts/*'],
+    languageOptions: { globals: { AbortSignal: false, fetch: false, performance: false } },
+  },
+  {
     files: ['bin/*.js'],
     languageOptions: { sourceType: 'commonjs' },
     rules: { '@typescript-eslint/no-require-imports': 'off' },

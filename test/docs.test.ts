@@ -252,7 +252,7 @@ test('log messages that the pages for operators quote exist', () => {
   assert.deepEqual(
     quoted.filter(
       (text) =>
-        !/^(raftkv|npm|docker|systemctl|helm|await|kubeadm) /.test(text) &&
+        !/^(raftkv|npm|docker|systemctl|helm|kubectl|await|kubeadm) /.test(text) &&
         !sources.some((source) => source.includes(text)),
     ),
     [],

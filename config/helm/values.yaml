@@ -1,10 +1,35 @@
 # The values of the chart, with their defaults. docs/how-to/kubernetes.md explains how to use them.
+# Those marked with (tpl) may contain templates, such as '{{ .Release.Name }}-tls'.
+
+# For `condition: raftkv.enabled` in a parent chart. false: the chart creates nothing.
+enabled: true
+
+# Shared with a parent chart.
+global:
+  # Takes precedence over image.registry.
+  imageRegistry: ''
+  # In addition to image.pullSecrets.
+  imagePullSecrets: []
+  # For volumes without a className.
+  defaultStorageClass: ''
+
+# The objects are called RELEASE-NAME, where NAME is that of the chart or its alias, or RELEASE if
+# that contains NAME. Set these at the installation: with other names, the pods get new volumes.
+nameOverride: ''
+fullnameOverride: ''
+namespaceOverride: ''
+# For all objects.
+commonLabels: {}
+commonAnnotations: {}
 
 # Build the image with the Dockerfile of raftkv, and push it to a registry that your nodes reach.
 image:
+  registry: ''
   repository: raftkv
   # Default: the version of the chart.
   tag: ''
+  # sha256:... It takes precedence over the tag.
+  digest: ''
   pullPolicy: IfNotPresent
   # Names of the secrets with which the nodes log in to the registry.
   pullSecrets: []
@@ -19,6 +44,10 @@ voters: 3
 # installation if you prefer an outage to an empty cluster when all data is lost.
 allowBootstrap: true
 
+# Further options of `raftkv server`, such as `quota-backend-bytes: 4Gi`. config/README.md lists
+# them. They take precedence over the options that the chart sets.
+options: {}
+
 # A volume for each pod. Kubernetes does not let you change these values after the installation.
 storage:
   # false: the data of a member ends with its pod, and a pod that stops leaves the cluster.
@@ -26,22 +55,72 @@ storage:
   size: 8Gi
   # Empty: the default storage class. Choose one with fast fsync.
   className: ''
+  labels: {}
+  annotations: {}
+
+auth:
+  # Name of a secret with the password of the user root (tpl). A cluster that never had users
+  # creates root and enables authentication. Empty: whoever reaches the cluster may do anything.
+  existingSecret: ''
+  existingSecretPasswordKey: password
 
 # The secret with which members authenticate each other and encrypt their traffic.
 peerSecret:
-  # Name of a secret with the key `secret`. Empty: the chart creates a random one, and keeps it at
-  # upgrades. Set it if you use `helm template` or Argo CD, which would create a new one each time.
+  # Name of a secret with the key `secret` (tpl). Empty: the updater creates a random one, once.
   existingSecret: ''
 
 tls:
-  # Name of a secret with the keys tls.crt, tls.key and ca.crt. Empty: no TLS for clients. Set it
-  # at the installation. The certificate must be valid for servers and clients, and for the names
+  # Name of a secret with the keys tls.crt, tls.key and ca.crt (tpl). Empty: no TLS for clients. Set
+  # it at the installation. The certificate must be valid for servers and clients, and for the names
   # NAME.NAMESPACE.svc, NAME-peers.NAMESPACE.svc and *.NAME-peers.NAMESPACE.svc.
   existingSecret: ''
   # Whether clients need a certificate of the authority in ca.crt. Members always need one.
   clientCertAuth: true
 
-# Scheduled backups, to a bucket or else to a volume at /backups.
+# Limits who connects to the pods, if your network plugin enforces it. Only members reach the port
+# for peers. The lists have the form of `from` in a NetworkPolicy (tpl).
+networkPolicy:
+  enabled: true
+  # Who reaches the port for clients. Default: the pods of the same namespace.
+  clients:
+    - podSelector: {}
+  # true: everybody does, also from outside of Kubernetes.
+  allowExternal: false
+  # Who reaches health checks and metrics. Empty: everybody.
+  metrics: []
+  # Further entries of `ingress`, such as for a sidecar.
+  extraIngress: []
+
+# The service for clients.
+service:
+  type: ClusterIP
+  port: 2379
+  labels: {}
+  annotations: {}
+  # These go into the service as they are, unless they are empty.
+  nodePort: null
+  clusterIP: ''
+  loadBalancerClass: ''
+  loadBalancerIP: ''
+  loadBalancerSourceRanges: []
+  externalTrafficPolicy: ''
+  trafficDistribution: ''
+  ipFamilyPolicy: ''
+  ipFamilies: []
+  # The service with which members find each other.
+  headless:
+    annotations: {}
+
+# The account of the members.
+serviceAccount:
+  create: true
+  # Empty: the name of the StatefulSet, or without `create` the default account.
+  name: ''
+  # Such as eks.amazonaws.com/role-arn, for a role that may use the bucket.
+  annotations: {}
+  automountServiceAccountToken: false
+
+# Scheduled backups, to a bucket or else to a volume at /backups. A lost cluster returns from them.
 backups:
   enabled: false
   interval: 24h
@@ -49,27 +128,46 @@ backups:
   retention: 7
   # s3://BUCKET/PREFIX/, with the values in `s3`. Empty: a volume, with the following values.
   url: ''
-  # Name of a claim that all pods can mount (ReadWriteMany). Empty: a volume for each pod, which
-  # Kubernetes lets you add only at the installation.
+  # Name of a claim that all pods can mount (ReadWriteMany) (tpl). Empty: a volume for each pod,
+  # which Kubernetes lets you add only at the installation.
   existingClaim: ''
   # Size and storage class of the volume for each pod.
   size: 20Gi
   className: ''
+  encryption:
+    # Name of a secret whose key `key` is a file from age-keygen (tpl). Empty: no encryption.
+    existingSecret: ''
 
-# The backup with which the cluster begins when no pod has data: /backups, the URL in `backups.url`,
-# or a file in one of them. Empty: it begins without keys.
+# When no pod has data, the cluster returns from its newest backup. This value chooses another: a
+# file in /backups, an s3:// URL of a file or a prefix, or `none` to begin empty. Remove it later.
 restoreFrom: ''
 
 # The store for s3:// URLs.
 s3:
-  # Name of a secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY.
+  # Name of a secret with the keys AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY (tpl). Empty: the
+  # role of the service account or of the node.
   existingSecret: ''
   # Empty: us-east-1.
   region: ''
   # Such as https://s3.example.com. Empty: Amazon.
   endpoint: ''
 
-# Limits how many pods a drain of nodes evicts at the same time.
+# With OnDelete, the updater replaces the pods. With RollingUpdate, Kubernetes does: it checks no
+# configuration, and stops a pod also while another one is down.
+updateStrategy:
+  type: OnDelete
+
+# A further pod, which checks a new configuration and then replaces one pod after the other, while
+# the others are ready. It may read the StatefulSet, delete its pods, and fill in the peer secret.
+updater:
+  # false: set peerSecret.existingSecret, and delete the pods yourself after each change.
+  enabled: true
+  resources:
+    requests: { cpu: 10m, memory: 64Mi }
+    limits: { memory: 512Mi }
+  podAnnotations: {}
+
+# Limits how many pods a drain of nodes and the updater evict at the same time.
 disruptionBudget:
   enabled: true
   # Less than half of `voters`, or 1.
@@ -87,25 +185,70 @@ monitoring:
   # Labels by which your Prometheus selects the PodMonitor and the PrometheusRule.
   labels: {}
 
-# Further options of `raftkv server`, such as `quota-backend-bytes: 4294967296`. config/README.md
-# lists them. They take precedence over the options that the chart sets.
-options: {}
-
+# A member needs a limit of 256Mi or more. See docs/explanation/space-and-memory.md, "Containers".
 resources:
   requests: { cpu: 500m, memory: 512Mi }
   limits: { memory: 2Gi }
 
+# Where a member finds its zone. The cluster spreads its voters over the zones.
+zone:
+  # pod:  in the label of its pod, which Kubernetes 1.35 and newer copy from the node.
+  # node: in the label of its node, with any version. The chart creates a ClusterRole to read nodes.
+  from: pod
+  label: topology.kubernetes.io/zone
+
 # required: each pod needs a node of its own. preferred: pods share a node if they must, and the
-# failure of that node can then stop the cluster.
+# failure of that node can then stop the cluster. affinity.podAntiAffinity takes precedence.
 antiAffinity: required
 
-# These go into the pods as they are.
+# An entry without a labelSelector selects the members (tpl). With DoNotSchedule, a pod rather waits
+# than shares a zone, and never runs on a node without the label.
+topologySpreadConstraints:
+  - topologyKey: topology.kubernetes.io/zone
+    maxSkew: 1
+    whenUnsatisfiable: ScheduleAnyway
+
+# Empty: 20 s more than options.shutdown-grace, which is the least that a member needs.
+terminationGracePeriodSeconds: null
+
+# These go into the pods of the members as they are.
 podAnnotations: {}
+affinity: {} # (tpl)
+initContainers: [] # (tpl)
+sidecars: [] # (tpl)
+# A member verifies its whole database before it starts, which can take minutes.
+startupProbe:
+  httpGet: { path: /livez, port: metrics }
+  periodSeconds: 2
+  timeoutSeconds: 5
+  failureThreshold: 300
+# Needs no majority, so a member is not restarted because other members fail.
+livenessProbe:
+  httpGet: { path: /livez, port: metrics }
+  periodSeconds: 10
+  timeoutSeconds: 5
+  failureThreshold: 6
+# First succeeds when the member has caught up and has the vote that it is due.
+readinessProbe:
+  httpGet: { path: /readyz, port: metrics }
+  periodSeconds: 2
+  timeoutSeconds: 5
+  failureThreshold: 5
+
+# These also go into the pod of the updater.
+# Variables such as NODE_OPTIONS, NODE_EXTRA_CA_CERTS or HTTPS_PROXY, as in `env` of a container.
+extraEnv: [] # (tpl)
+extraEnvFrom: [] # (tpl)
+extraVolumes: [] # (tpl)
+extraVolumeMounts: [] # (tpl)
 podLabels: {}
 nodeSelector: {}
 tolerations: []
-topologySpreadConstraints: []
 priorityClassName: ''
+schedulerName: ''
+runtimeClassName: ''
+hostAliases: []
+dnsConfig: {}
 podSecurityContext:
   runAsNonRoot: true
   runAsUser: 1000
@@ -113,3 +256,10 @@ podSecurityContext:
   fsGroup: 1000
   fsGroupChangePolicy: OnRootMismatch
   seccompProfile: { type: RuntimeDefault }
+containerSecurityContext:
+  allowPrivilegeEscalation: false
+  readOnlyRootFilesystem: true
+  capabilities: { drop: [ALL] }
+
+# Further objects of the release, such as an ExternalSecret or a Certificate (tpl).
+extraDeploy: []

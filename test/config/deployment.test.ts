@@ -34,16 +34,14 @@ test('the systemd unit overrides no option, and does not repeat a start that can
 
 test('the Compose file and the Helm chart set only options that exist', () => {
   const flags = new Set(read('README.md').match(/(?<=^\| `)[a-z-]+(?=`)/gm));
-  const [chartOptions = ''] = /"raftkv.options"[^]*?\n\n/.exec(
-    read('helm/templates/_helpers.tpl'),
-  )!;
+  const [chartOptions = ''] = /"raftkv.options"[^]*?\n\n/.exec(read('helm/templates/_pod.tpl'))!;
   const variables = read('../docker-compose.yml').match(/(?<=RAFTKV_)\w+/g) ?? [];
   const used = [
     ...(chartOptions.match(/^[a-z-]+(?=:)/gm) ?? []),
     ...variables.map((variable) => variable.toLowerCase().replaceAll('_', '-')),
   ];
   assert.ok(used.length > 20);
-  const ofCommands = ['endpoints', 'cacert', 'cert', 'key'];
+  const ofCommands = ['endpoints', 'cacert', 'cert', 'key', 'user'];
   assert.deepEqual(
     used.filter((flag) => !flags.has(flag) && !ofCommands.includes(flag)),
     [],

@@ -89,12 +89,15 @@ test('no deployment kills a member before its own time for a stop is over', () =
   for (const [path, label] of [
     ['docker-compose.yml', 'stop_grace_period: '],
     ['config/systemd/raftkv.service', 'TimeoutStopSec='],
-    ['config/helm/templates/statefulset.yaml', 'terminationGracePeriodSeconds: '],
   ] as const) {
     for (const seconds of numbersIn(path, label)) {
       assert.ok(seconds * 1000 > stopMs, `${path} allows ${seconds} s, a stop takes ${stopMs} ms`);
     }
   }
+  // The chart adds its margin to the option.
+  const helpers = 'config/helm/templates/_helpers.tpl';
+  assert.deepEqual(numbersIn(helpers, 'grace.* default "'), [defaults.shutdownGraceMs / 1000]);
+  assert.ok(numbersIn(helpers, 'marginSeconds := ').every((s) => s * 1000 > STOP_MARGIN_MS));
 });
 
 test('Docker waits longer for the health check than that waits for the member', () => {

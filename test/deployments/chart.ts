@@ -1,74 +1,32 @@
 // The Helm chart under Kubernetes' API server and controllers. main.ts runs this file in namespaces
 // of its own. The tests of a suite change one cluster, one after the other.
 import assert from 'node:assert/strict';
-import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, describe, test } from 'node:test';
-import { parse, parseAllDocuments } from 'yaml';
 import { filesIn } from '../../src/tls/certificate-folder.js';
 import { command } from '../cli/in-process.js';
 import { Counter } from './counter.js';
 import { startKubernetes } from './kubernetes/cluster.js';
 import { Release } from './release.js';
-import { eventually, idsOf, leaderOf, type MemberStatus, PROJECT } from './support.js';
+import { eventually, idsOf, leaderOf, type MemberStatus } from './support.js';
 
-assert.equal(process.pid, 1, 'run this file with `npm run test:deployments`');
-
-const folder = mkdtempSync(join(tmpdir(), 'raftkv-chart-'));
-console.log(`The logs are in ${folder}, and stay there if a test fails.`);
-const kubernetes = await startKubernetes(folder);
-
-process.once('exit', () => {
-  if (!process.exitCode) rmSync(folder, { recursive: true });
-});
+const kubernetes = await startKubernetes();
 
 /** The names of the members that have an ID which they did not have earlier. */
 function replaced(earlier: readonly MemberStatus[], now: readonly MemberStatus[]): string[] {
   return now.filter(({ id }) => !idsOf(earlier).includes(id)).map(({ member }) => member);
 }
 
-describe('values', () => {
-  const render = (flags: string) => kubernetes.run(`helm template raftkv config/helm ${flags}`);
-
-  test('helm lint has no objection', async () => {
-    await kubernetes.run('helm lint --strict config/helm');
-  });
-
-  test('values that are misspelled or would stop the cluster are rejected', async () => {
-    await assert.rejects(render('--set replica=5'), /replica.* not allowed/);
-    await assert.rejects(render('--set allowFounding=false'), /renamed: use allowBootstrap/);
-    await assert.rejects(render('--set replicas=1'), /needs a replica for each voter/);
-    await assert.rejects(render('--set replicas=1 --is-upgrade'), /keep their votes/);
-    await assert.rejects(render('--set disruptionBudget.maxUnavailable=2'), /at most 1/);
-  });
-
-  test('the API server accepts the values for scheduling and for existing objects', async () => {
-    const values = join(PROJECT, 'test/deployments/other-values.yaml');
-    const release = new Release(kubernetes, 'other');
-    await release.install(`--values ${values}`);
-    const set = await release.run('kubectl get statefulset raftkv --output=yaml');
-    for (const [expected] of readFileSync(values, 'utf8').matchAll(/my-[a-z]+|\d{10}/g)) {
-      assert.ok(set.includes(expected), `${expected} is missing in\n${set}`);
-    }
-  });
-
-  test('monitoring passes on the shipped alerts and dashboard', async () => {
-    const alerts = 'config/monitoring/alerts.yml';
-    const dashboard = 'config/monitoring/grafana/dashboards/raftkv.json';
-    const rendered = await render(
-      '--set monitoring.podMonitor=true --show-only templates/monitoring.yaml ' +
-        `--set-file monitoring.alerts=${alerts},monitoring.dashboard=${dashboard}`,
-    );
-    const objects = parseAllDocuments(rendered).map(
-      (document) => document.toJS() as { kind: string; spec?: object; data?: object },
-    );
-    const objectOf = (wanted: string) => objects.find(({ kind }) => kind === wanted);
-    const read = (file: string) => readFileSync(join(PROJECT, file), 'utf8');
-    assert.ok(objectOf('PodMonitor'));
-    assert.deepEqual(objectOf('PrometheusRule')?.spec, parse(read(alerts)));
-    assert.deepEqual(objectOf('ConfigMap')?.data, { 'raftkv.json': read(dashboard) });
-  });
+test('the API server accepts all values, under the restricted policy for pods', async () => {
+  const release = new Release(kubernetes, 'other');
+  await kubernetes.run('kubectl create namespace other');
+  await kubernetes.run('kubectl label namespace other pod-security.kubernetes.io/warn=restricted');
+  const values = '--values=test/deployments/other-values.yaml';
+  const file = join(kubernetes.folder, 'other.yaml');
+  writeFileSync(file, await release.run(`helm template raftkv config/helm ${values}`));
+  await release.run(`kubectl apply --dry-run=server --warnings-as-errors --filename=${file}`);
 });
 
 describe('with storage', () => {
@@ -84,6 +42,11 @@ describe('with storage', () => {
   after(async () => {
     await counter?.stop();
     await release.stop();
+  });
+
+  test('the pods spread over the zones, and each member knows its own', async () => {
+    const members = await release.settled(3);
+    assert.deepEqual(members.map(({ zone }) => zone).sort(), ['a', 'b', 'c']);
   });
 
   test('3, 7, 3 replicas', (t) =>
@@ -272,7 +235,7 @@ describe('with TLS and backups', () => {
     await kubernetes.run('kubectl create namespace secure');
     await release.run(/^kubectl .*/m.exec(stdout)?.[0] ?? assert.fail(stdout));
     await release.install(
-      '--set tls.existingSecret=raftkv-tls,restoreFrom=/backups ' +
+      '--set tls.existingSecret=raftkv-tls ' +
         '--set backups.enabled=true,backups.interval=10s,backups.retention=0',
     );
     await release.settled(3);

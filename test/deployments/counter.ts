@@ -12,7 +12,7 @@ import {
 import { eventually } from './support.js';
 
 const CLIENTS = 2;
-const REST_MS = 50;
+const REST_MS = 200;
 const LOCK = { ttlMs: 5000, waitMs: 10_000 };
 
 /**

@@ -15,7 +15,12 @@ interface Suite {
 /** The ports, addresses and mounts of a suite stay in it, and its processes end with it. */
 const SANDBOX = ['unshare', '--net', '--mount', '--pid', '--mount-proc', '--kill-child'];
 
-const KUBERNETES_PROGRAMS = ['helm', 'kubectl', 'kube-apiserver', 'kube-controller-manager'];
+const KUBERNETES_PROGRAMS = [
+  'kubectl',
+  'kube-apiserver',
+  'kube-controller-manager',
+  'kube-scheduler',
+];
 const LINUX_PROGRAMS = ['bwrap', 'ip', 'unshare', 'nsenter', 'setpriv'];
 
 const fails = ([program = '', ...args]: readonly string[]): boolean =>
@@ -26,6 +31,13 @@ const withoutSandbox = (why: string): string | false =>
   (process.getuid?.() !== 0 && `needs root, to ${why}`) ||
   (fails([...SANDBOX, 'true']) && 'this system does not allow namespaces');
 
+const IN_KUBERNETES: Suite = {
+  obstacle: () =>
+    missing('helm', ...KUBERNETES_PROGRAMS, ...LINUX_PROGRAMS) ||
+    withoutSandbox('give each pod a network of its own'),
+  wrapper: SANDBOX,
+};
+
 const SUITES: Readonly<Record<string, Suite>> = {
   compose: {
     obstacle: () =>
@@ -35,12 +47,9 @@ const SUITES: Readonly<Record<string, Suite>> = {
     wrapper: [],
   },
   s3: { obstacle: () => missing('rclone'), wrapper: [] },
-  chart: {
-    obstacle: () =>
-      missing(...KUBERNETES_PROGRAMS, ...LINUX_PROGRAMS) ||
-      withoutSandbox('give each pod a network of its own'),
-    wrapper: SANDBOX,
-  },
+  templates: { obstacle: () => missing('helm'), wrapper: [] },
+  chart: IN_KUBERNETES,
+  upgrades: IN_KUBERNETES,
   systemd: {
     obstacle: () =>
       missing('systemctl', 'systemd-nspawn', 'useradd', 'pgrep', 'ip', 'unshare', 'nsenter') ||

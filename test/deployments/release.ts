@@ -3,13 +3,15 @@ import type { Kubernetes } from './kubernetes/cluster.js';
 import type { PodWorker } from './kubernetes/kubelet.js';
 import { assertMembers, eventually, type MemberStatus } from './support.js';
 
-/** An installation of the chart with the name `raftkv`, in a namespace of its own. */
+/** An installation of the chart, in a namespace of its own. The release is called `raftkv`. */
 export class Release {
   readonly #kubernetes: Kubernetes;
 
+  /** @param name of the StatefulSet */
   constructor(
     kubernetes: Kubernetes,
     readonly namespace: string,
+    readonly name = 'raftkv',
   ) {
     this.#kubernetes = kubernetes;
   }
@@ -37,14 +39,17 @@ export class Release {
     return this.#kubernetes.kubelet.pod(this.namespace, name);
   }
 
+  get updater(): PodWorker {
+    return this.pod(`${this.name}-updater`);
+  }
+
   /** Waits until so many pods are up to date and ready, and are the only members. */
   async settled(replicas: number, voters = 3): Promise<readonly MemberStatus[]> {
-    const names = Array.from({ length: replicas }, (_, place) => `raftkv-${place}`);
-    await this.run('kubectl rollout status statefulset/raftkv --timeout=5m');
+    const names = Array.from({ length: replicas }, (_, place) => `${this.name}-${place}`);
+    await this.run(`kubectl rollout status deployment/${this.name}-updater --timeout=5m`);
     await this.#awaitPods(names);
-    const members = await eventually(async () =>
-      assertMembers(await this.pod('raftkv-0').exec('raftkv', 'status', '-w=json'), names, voters),
-    );
+    const status = () => this.pod(`${this.name}-0`).exec('raftkv', 'status', '-w=json');
+    const members = await eventually(async () => assertMembers(await status(), names, voters));
     assert.deepEqual(this.#kubernetes.kubelet.takeFailures(), []);
     return members;
   }
@@ -62,7 +67,8 @@ export class Release {
   #awaitPods(names: readonly string[]): Promise<void> {
     return eventually(async () => {
       const listed = await this.run('kubectl get pods --output=jsonpath={.items[*].metadata.name}');
-      assert.equal(listed, names.join(' '));
+      const own = listed.match(RegExp(`(?<!\\S)${this.name}-\\d+(?!\\S)`, 'g')) ?? [];
+      assert.deepEqual([...own], names);
     });
   }
 }

@@ -26,6 +26,7 @@ export interface MemberStatus {
   readonly id: string;
   readonly role: string;
   readonly isLearner: boolean;
+  readonly zone: string;
 }
 
 /**

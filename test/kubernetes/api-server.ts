@@ -27,6 +27,7 @@ export class ApiServer {
     readonly port: number,
     directory: string,
     endpoints: readonly string[],
+    moreFlags: readonly string[],
   ) {
     const file = (name: string) => join(directory, name);
     this.#log = file('apiserver.log');
@@ -46,6 +47,7 @@ export class ApiServer {
       `--service-account-signing-key-file=${file('service-account.key')}`,
       `--token-auth-file=${file('tokens.csv')}`,
       '--authorization-mode=RBAC',
+      ...moreFlags,
     ];
     this.#process = spawn(program, flags, { stdio: ['ignore', log, log] });
     process.once('exit', () => this.#process.kill('SIGKILL'));
@@ -56,8 +58,9 @@ export class ApiServer {
     program: string,
     directory: string,
     endpoints: readonly string[],
+    moreFlags: readonly string[] = [],
   ): Promise<ApiServer> {
-    const server = new ApiServer(program, await freePort(), directory, endpoints);
+    const server = new ApiServer(program, await freePort(), directory, endpoints, moreFlags);
     const deadline = performance.now() + READY_TIMEOUT_MS;
     for (;;) {
       const reply = await server.send('GET', '/readyz');

@@ -1,119 +1,97 @@
-{{/* The name of the StatefulSet and of the service for clients. */}}
+{{/* The name of the chart, or its alias in a parent chart. */}}
 {{- define "raftkv.name" -}}
-{{- if contains "raftkv" .Release.Name -}}
+{{ .Values.nameOverride | default .Chart.Name | lower | replace "_" "-" | trunc 40 | trimSuffix "-" }}
+{{- end }}
+
+{{/* The name of the StatefulSet, which may have 52 characters, and of the service for clients. */}}
+{{- define "raftkv.fullname" -}}
+{{- $name := include "raftkv.name" . }}
+{{- if .Values.fullnameOverride -}}
+{{ .Values.fullnameOverride | trunc 52 | trimSuffix "-" }}
+{{- else if contains $name .Release.Name -}}
 {{ .Release.Name | trunc 52 | trimSuffix "-" }}
 {{- else -}}
-{{ .Release.Name | trunc 45 | trimSuffix "-" }}-raftkv
+{{ .Release.Name | trunc (sub 51 (len $name) | int) | trimSuffix "-" }}-{{ $name }}
 {{- end -}}
 {{- end }}
 
+{{- define "raftkv.namespace" -}}
+{{ .Values.namespaceOverride | default .Release.Namespace }}
+{{- end }}
+
+{{/* Selects the pods of the members. */}}
 {{- define "raftkv.selector" -}}
-app.kubernetes.io/name: raftkv
+app.kubernetes.io/name: {{ include "raftkv.name" . | quote }}
 app.kubernetes.io/instance: {{ .Release.Name | quote }}
 {{- end }}
 
-{{- define "raftkv.labels" -}}
-{{ include "raftkv.selector" . }}
-app.kubernetes.io/managed-by: {{ .Release.Service }}
-helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
+{{- define "raftkv.updaterSelector" -}}
+app.kubernetes.io/name: {{ include "raftkv.name" . }}-updater
+app.kubernetes.io/instance: {{ .Release.Name | quote }}
+{{- end }}
+
+{{/*
+The `metadata` of an object, from the context in `root` and, all optional: `name` or a `suffix` for
+the usual name, further `labels` and `annotations`, and `isClusterWide`.
+*/}}
+{{- define "raftkv.metadata" -}}
+{{- $root := .root }}
+{{- $labels := include "raftkv.selector" $root | fromYaml }}
+{{- $_ := set $labels "app.kubernetes.io/managed-by" $root.Release.Service }}
+{{- $_ := set $labels "app.kubernetes.io/version" $root.Chart.AppVersion }}
+{{- $_ := set $labels "helm.sh/chart" (print "raftkv-" $root.Chart.Version | replace "+" "_") -}}
+metadata:
+  name: {{ .name | default (print (include "raftkv.fullname" $root) (.suffix | default "")) | quote }}
+  {{- if not .isClusterWide }}
+  namespace: {{ include "raftkv.namespace" $root | quote }}
+  {{- end }}
+  labels: {{- merge dict (.labels | default dict) $root.Values.commonLabels $labels | toYaml | nindent 4 }}
+  {{- with merge dict (.annotations | default dict) $root.Values.commonAnnotations }}
+  annotations: {{- toYaml . | nindent 4 }}
+  {{- end }}
+{{- end }}
+
+{{/* The entries of a map that are not empty, as YAML. */}}
+{{- define "raftkv.unlessEmpty" -}}
+{{- range $key, $value := . }}
+{{- if $value }}
+{{ dict $key $value | toYaml }}
+{{- end }}
+{{- end }}
 {{- end }}
 
 {{- define "raftkv.scheme" -}}
 {{ if .Values.tls.existingSecret }}https{{ else }}http{{ end }}
 {{- end }}
 
-{{/*
-The options of a member, and of commands that run in its pod. None depends on `replicas`, so that
-scaling restarts no pod.
-*/}}
-{{- define "raftkv.options" -}}
-{{- $scheme := include "raftkv.scheme" . }}
-{{- $peers := printf "%s-peers.%s.svc" (include "raftkv.name" .) .Release.Namespace }}
-name: $(POD_NAME)
-join: {{ $peers }}:2380
-voters: {{ .Values.voters }}
-allow-bootstrap: {{ .Values.allowBootstrap }}
-leave-on-stop: {{ not .Values.storage.enabled }}
-peer-secret-file: /run/raftkv/peer/secret
-# A subdirectory, because the root of a volume may contain lost+found.
-data-dir: /var/lib/raftkv/data
-listen-client-urls: {{ $scheme }}://0.0.0.0:2379
-listen-peer-urls: {{ $scheme }}://0.0.0.0:2380
-listen-metrics-urls: http://0.0.0.0:2381
-advertise-client-urls: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2379
-initial-advertise-peer-urls: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2380
-endpoints: {{ $scheme }}://$(POD_NAME).{{ $peers }}:2379
-{{- if .Values.tls.existingSecret }}
-cert-file: /run/raftkv/tls/tls.crt
-key-file: /run/raftkv/tls/tls.key
-cacert: /run/raftkv/tls/ca.crt
-{{- if .Values.tls.clientCertAuth }}
-client-cert-auth: true
-trusted-ca-file: /run/raftkv/tls/ca.crt
-cert: /run/raftkv/tls/tls.crt
-key: /run/raftkv/tls/tls.key
-{{- end }}
-peer-cert-file: /run/raftkv/tls/tls.crt
-peer-key-file: /run/raftkv/tls/tls.key
-peer-client-cert-auth: true
-peer-trusted-ca-file: /run/raftkv/tls/ca.crt
-# DNS learns the address of a new pod late. Callers must also know the peer secret.
-peer-skip-client-san-verification: true
-{{- end }}
-{{- if .Values.backups.enabled }}
-backup-dir: {{ .Values.backups.url | default "/backups" | quote }}
-backup-interval: {{ .Values.backups.interval }}
-backup-retention: {{ .Values.backups.retention }}
-{{- end }}
-{{- with .Values.restoreFrom }}
-restore-from: {{ quote . }}
-{{- end }}
+{{- define "raftkv.serviceAccountName" -}}
+{{- $account := .Values.serviceAccount -}}
+{{ $account.name | default (ternary (include "raftkv.fullname" .) "default" $account.create) }}
 {{- end }}
 
-{{/* An entry of volumeClaimTemplates, from `name`, `size` and `className`. */}}
+{{/* The seconds of --shutdown-grace, and those that a member may need after them. */}}
+{{- define "raftkv.stopSeconds" -}}
+{{- $marginSeconds := 20 }}
+{{- $grace := get .Values.options "shutdown-grace" | toString | default "10s" }}
+{{- $units := dict "ms" 0.001 "s" 1 "m" 60 "h" 3600 }}
+{{- $seconds := 0 }}
+{{- range regexFindAll "[0-9.]+(ms|s|m|h)" $grace -1 }}
+  {{- $seconds = addf $seconds (mulf (regexFind "[0-9.]+" .) (get $units (regexFind "[a-z]+" .))) }}
+{{- end -}}
+{{ add (ceil $seconds) $marginSeconds }}
+{{- end }}
+
+{{/* An entry of volumeClaimTemplates, from `name`, the values in `of`, and `global`. */}}
 {{- define "raftkv.claim" -}}
 - metadata:
     name: {{ .name }}
+    {{- include "raftkv.unlessEmpty" (pick .of "labels" "annotations") | indent 4 }}
   spec:
     accessModes: [ReadWriteOnce]
-    {{- with .className }}
+    {{- with .of.className | default .global.defaultStorageClass | default .global.storageClass }}
     storageClassName: {{ quote . }}
     {{- end }}
     resources:
       requests:
-        storage: {{ quote .size }}
-{{- end }}
-
-{{/* Rejects values with which the cluster would not start, or would lose its majority. */}}
-{{- define "raftkv.checkValues" -}}
-{{- if hasKey .Values "allowFounding" }}
-  {{- fail "allowFounding was renamed: use allowBootstrap" }}
-{{- end }}
-{{- $replicas := int .Values.replicas }}
-{{- $voters := int .Values.voters }}
-{{- $both := printf "replicas is %d and voters is %d" $replicas $voters }}
-{{- if and (gt $replicas 0) (lt $replicas $voters) }}
-  {{- if .Release.IsInstall }}
-    {{- fail (print $both ": a new cluster needs a replica for each voter; lower voters") }}
-  {{- else if .Values.storage.enabled }}
-    {{- fail (print $both ": members with storage keep their votes; lower voters first") }}
-  {{- end }}
-{{- end }}
-{{- $backups := .Values.backups }}
-{{- $usesS3 := or (and $backups.enabled $backups.url) (hasPrefix "s3:" .Values.restoreFrom) }}
-{{- if and $usesS3 (not .Values.s3.existingSecret) }}
-  {{- fail "an s3:// URL needs keys; set s3.existingSecret" }}
-{{- end }}
-{{- if and $backups.url (not $backups.enabled) }}
-  {{- fail "backups.url is set, but no backups are written; set backups.enabled" }}
-{{- end }}
-{{- if and (hasPrefix "/" .Values.restoreFrom) (or $backups.url (not $backups.enabled)) }}
-  {{- fail "restoreFrom needs the volume /backups; set backups.enabled, without backups.url" }}
-{{- end }}
-{{- $budget := .Values.disruptionBudget }}
-{{- $most := max 1 (div (sub $voters 1) 2) }}
-{{- if and $budget.enabled (gt (int64 $budget.maxUnavailable) $most) }}
-  {{- $limit := printf "with %d voters, it may be at most %d" $voters $most }}
-  {{- fail (printf "disruptionBudget.maxUnavailable is %v: %s" $budget.maxUnavailable $limit) }}
-{{- end }}
+        storage: {{ quote .of.size }}
 {{- end }}

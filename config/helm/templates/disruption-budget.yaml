@@ -1,9 +1,7 @@
-{{- if .Values.disruptionBudget.enabled }}
+{{- if and .Values.enabled .Values.disruptionBudget.enabled }}
 apiVersion: policy/v1
 kind: PodDisruptionBudget
-metadata:
-  name: {{ include "raftkv.name" . }}
-  labels: {{- include "raftkv.labels" . | nindent 4 }}
+{{ include "raftkv.metadata" (dict "root" .) }}
 spec:
   maxUnavailable: {{ .Values.disruptionBudget.maxUnavailable }}
   selector:

@@ -1,20 +1,23 @@
+{{- if .Values.enabled }}
+{{- $service := .Values.service }}
 # For clients: the members that are ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "raftkv.name" . }}
-  labels: {{- include "raftkv.labels" . | nindent 4 }}
+{{ include "raftkv.metadata" (dict "root" . "labels" $service.labels "annotations" $service.annotations) }}
 spec:
+  {{- $fields := omit $service "port" "nodePort" "labels" "annotations" "headless" }}
+  {{- include "raftkv.unlessEmpty" $fields | indent 2 }}
   selector: {{- include "raftkv.selector" . | nindent 4 }}
   ports:
-    - { name: client, port: 2379 }
+    - name: client
+      port: {{ $service.port }}
+      targetPort: 2379
+      {{- include "raftkv.unlessEmpty" (pick $service "nodePort") | indent 6 }}
 ---
 # For discovery: all pods, also those that are not ready. Members need each other to become ready.
 apiVersion: v1
 kind: Service
-metadata:
-  name: {{ include "raftkv.name" . }}-peers
-  labels: {{- include "raftkv.labels" . | nindent 4 }}
+{{ include "raftkv.metadata" (dict "root" . "suffix" "-peers" "annotations" $service.headless.annotations) }}
 spec:
   clusterIP: None
   publishNotReadyAddresses: true
@@ -22,3 +25,4 @@ spec:
   ports:
     - { name: client, port: 2379 }
     - { name: peer, port: 2380 }
+{{- end }}

@@ -1,5 +1,7 @@
+import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
-import { openSync, writeFileSync } from 'node:fs';
+import { mkdtempSync, openSync, rmSync, writeFileSync } from 'node:fs';
+import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { run } from '../../clients/programs.js';
 import { ApiServer } from '../../kubernetes/api-server.js';
@@ -7,9 +9,17 @@ import { eventually, PROJECT } from '../support.js';
 import { Kubelet } from './kubelet.js';
 import { Network } from './network.js';
 
-const CONTROLLERS = 'statefulset,endpointslice,disruption,pvc-protection,serviceaccount';
+const CONTROLLERS = [
+  'statefulset,deployment,replicaset,endpointslice,disruption',
+  'pvc-protection,serviceaccount,root-ca-cert-publisher',
+].join();
+
+/** Nothing binds claims here, so the scheduler must not wait for that. */
+const VOLUME_PLUGINS = ['VolumeBinding', 'VolumeRestrictions', 'VolumeZone', 'NodeVolumeLimits'];
 
 export interface Kubernetes {
+  /** For data and logs. It stays if a test fails. */
+  readonly folder: string;
   readonly api: ApiServer;
   readonly kubelet: Kubelet;
   /** Runs a command line of `helm` or `kubectl` in the folder of the project. */
@@ -17,12 +27,16 @@ export interface Kubernetes {
 }
 
 /**
- * Starts Kubernetes' API server and controllers, and the stand-ins for the rest. They run until the
- * process ends.
- *
- * @param folder for their data and logs
+ * Starts Kubernetes' API server, controllers and scheduler, and the stand-ins for the rest. They
+ * run until the process ends.
  */
-export async function startKubernetes(folder: string): Promise<Kubernetes> {
+export async function startKubernetes(): Promise<Kubernetes> {
+  assert.equal(process.pid, 1, 'run this file with `npm run test:deployments`');
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-chart-'));
+  console.log(`The logs are in ${folder}, and stay there if a test fails.`);
+  process.once('exit', () => {
+    if (!process.exitCode) rmSync(folder, { recursive: true });
+  });
   const start = (name: string, program: string, args: readonly string[]): void => {
     const log = openSync(join(folder, `${name}.log`), 'w');
     spawn(program, args, { cwd: folder, stdio: ['ignore', log, log] });
@@ -36,15 +50,27 @@ export async function startKubernetes(folder: string): Promise<Kubernetes> {
     '--listen-client-urls=http://127.0.0.1:2379',
     '--listen-peer-urls=http://127.0.0.1:2380',
   ]);
-  const api = await ApiServer.start('kube-apiserver', folder, ['127.0.0.1:2379']);
+  // The default from Kubernetes 1.35 on.
+  const gates = ['--feature-gates=PodTopologyLabelsAdmission=true'];
+  const api = await ApiServer.start('kube-apiserver', folder, ['127.0.0.1:2379'], gates);
   const kubeconfig = join(folder, 'kubeconfig');
   writeFileSync(kubeconfig, api.kubeconfig, { mode: 0o600 });
   start('controllers', 'kube-controller-manager', [
     `--kubeconfig=${kubeconfig}`,
     `--controllers=${CONTROLLERS}`,
+    `--root-ca-file=${join(folder, 'apiserver.crt')}`,
     '--leader-elect=false',
     '--secure-port=0',
   ]);
+  const scheduler = {
+    apiVersion: 'kubescheduler.config.k8s.io/v1',
+    kind: 'KubeSchedulerConfiguration',
+    clientConnection: { kubeconfig },
+    leaderElection: { leaderElect: false },
+    profiles: [{ plugins: { multiPoint: { disabled: VOLUME_PLUGINS.map((name) => ({ name })) } } }],
+  };
+  writeFileSync(join(folder, 'scheduler.json'), JSON.stringify(scheduler));
+  start('scheduler', 'kube-scheduler', ['--config=scheduler.json', '--secure-port=0']);
   const kubelet = new Kubelet(api, network, folder);
   await network.serve(api);
   await kubelet.start();
@@ -54,5 +80,5 @@ export async function startKubernetes(folder: string): Promise<Kubernetes> {
     return run(program, args, { cwd: PROJECT, env });
   };
   await eventually(() => runCommand('kubectl get serviceaccount default'));
-  return { api, kubelet, run: runCommand };
+  return { folder, api, kubelet, run: runCommand };
 }

@@ -1,23 +1,19 @@
-// Stands in for the scheduler and the kubelet, for as much of a pod as the chart uses.
+// Stands in for the kubelets of all nodes, for as much of a pod as the chart uses.
 import assert from 'node:assert/strict';
-import { chmodSync, chownSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ApiServer } from '../../kubernetes/api-server.js';
 import { type RunningContainer, startContainer } from './container.js';
 import type { Network, PodNetwork } from './network.js';
-import {
-  type DataObject,
-  getObject,
-  type Pod,
-  type Probe,
-  type Variable,
-  type Volume,
-  watchObjects,
-} from './objects.js';
+import { type Pod, type Probe, watchObjects } from './objects.js';
+import { environmentOf, prepareVolume } from './pod-setup.js';
 
-const NODE = 'node';
+/** The zone of each node. Most are in one, so that pods do not spread by chance. */
+const ZONES = [...'aaaaaabc'];
 const RETRY_MS = 1000;
+/** Before the restart of a container that has failed. */
+const BACK_OFF_MS = 5000;
 
 interface Machine {
   readonly api: ApiServer;
@@ -39,9 +35,9 @@ export class Kubelet {
 
   async start(): Promise<void> {
     const { api } = this.#machine;
-    const { status, body } = await api.send('POST', '/api/v1/nodes', { metadata: { name: NODE } });
-    assert.equal(status, 201, body);
+    for (const [place, zone] of ZONES.entries()) await addNode(api, `node${place}`, zone);
     await watchObjects<Pod>(api, '/api/v1/pods', (pod, isDeleted) => {
+      if (pod.spec.nodeName === undefined) return;
       const { uid, deletionTimestamp, deletionGracePeriodSeconds = 0 } = pod.metadata;
       const worker = this.#pods.get(uid) ?? new PodWorker(pod, this.#machine);
       this.#pods.set(uid, worker);
@@ -49,10 +45,11 @@ export class Kubelet {
     });
   }
 
-  /** The latest pod with this name. */
+  /** The latest pod with this name, or of the Deployment with this name. */
   pod(namespace: string, name: string): PodWorker {
+    const pattern = RegExp(`^${name}(-\\w+-\\w{5})?$`);
     const found = [...this.#pods.values()].findLast(
-      ({ pod: { metadata } }) => metadata.namespace === namespace && metadata.name === name,
+      ({ pod: { metadata } }) => metadata.namespace === namespace && pattern.test(metadata.name),
     );
     assert.ok(found, `no pod ${name} in ${namespace}`);
     return found;
@@ -64,6 +61,17 @@ export class Kubelet {
   }
 }
 
+async function addNode(api: ApiServer, name: string, zone: string): Promise<void> {
+  const labels = { 'kubernetes.io/hostname': name, 'topology.kubernetes.io/zone': zone };
+  const allocatable = { cpu: '1000', memory: '1Ti', pods: '100' };
+  const node = { metadata: { name, labels }, status: { allocatable } };
+  const added = await api.send('POST', '/api/v1/nodes', node);
+  assert.equal(added.status, 201, added.body);
+  // A new node has the taint not-ready.
+  const ready = await api.send('PATCH', `/api/v1/nodes/${name}`, { spec: { taints: null } });
+  assert.equal(ready.status, 200, ready.body);
+}
+
 /** Runs the container of one pod, and restarts it until the pod is deleted. */
 export class PodWorker {
   readonly #machine: Machine;
@@ -73,6 +81,7 @@ export class PodWorker {
   #isTerminating = false;
   #isKilled = false;
   #restarts = true;
+  #nodeRuns = Promise.resolve();
 
   constructor(
     readonly pod: Pod,
@@ -81,6 +90,7 @@ export class PodWorker {
     const { namespace, name } = pod.metadata;
     this.#machine = machine;
     this.#logFile = join(machine.folder, `${namespace}-${name}.log`);
+    appendFileSync(this.#logFile, '');
     // A failure of the stand-in is an unhandled rejection, which fails the test.
     void this.#run();
   }
@@ -90,12 +100,16 @@ export class PodWorker {
     return readFileSync(this.#logFile, 'utf8');
   }
 
+  get isTerminating(): boolean {
+    return this.#isTerminating;
+  }
+
   exec(...command: string[]): Promise<string> {
     assert.ok(this.#container, `${this.pod.metadata.name} does not run`);
     return this.#container.exec(command);
   }
 
-  /** `kill -9`. Without `restarts`, the pod stays down as if its machine had failed. */
+  /** `kill -9`. Without `restarts`, the pod stays down until it is replaced. */
   kill({ restarts }: { restarts: boolean }): Promise<unknown> {
     assert.ok(this.#container, `${this.pod.metadata.name} does not run`);
     this.#isKilled = true;
@@ -104,11 +118,15 @@ export class PodWorker {
     return this.#container.exited;
   }
 
-  /** Ends the container from inside, as docs/how-to/kubernetes.md does. */
-  async restart(): Promise<void> {
-    const container = this.#container;
-    await this.exec('sh', '-c', 'kill 1');
-    await container?.exited;
+  /**
+   * The container ends, and nobody reports it, as when its node fails. Resolves to a function that
+   * brings the node back.
+   */
+  async failNode(): Promise<() => void> {
+    let bringBack!: () => void;
+    this.#nodeRuns = new Promise((resolve) => (bringBack = resolve));
+    await this.kill({ restarts: true });
+    return bringBack;
   }
 
   terminate(graceSeconds: number): void {
@@ -136,70 +154,43 @@ export class PodWorker {
   }
 
   async #run(): Promise<void> {
-    const { name, uid } = this.pod.metadata;
     const volumes = await this.#awaitVolumes();
-    if (volumes === null) return;
-    await this.#send('POST', '/binding', { metadata: { name, uid }, target: { name: NODE } });
-    const network = await this.#machine.network.addPod();
-    this.#network = network;
-    while (!this.#isTerminating) {
-      if (this.#restarts) await this.#runContainer(network, volumes);
-      if (!this.#isTerminating) await sleep(RETRY_MS);
+    if (volumes !== null) {
+      const network = await this.#machine.network.addPod();
+      this.#network = network;
+      while (!this.#isTerminating) {
+        if (this.#restarts) await this.#runContainer(network, volumes);
+        if (!this.#isTerminating) await sleep(RETRY_MS);
+      }
+      await network.remove();
     }
-    await network.remove();
     await this.#send('DELETE', '?gracePeriodSeconds=0');
   }
 
   /** Resolves to the folder of each volume, or to null if the pod is deleted first. */
   async #awaitVolumes(): Promise<Map<string, string> | null> {
+    const { api, folder: parent } = this.#machine;
     while (!this.#isTerminating) {
       const folders = new Map<string, string>();
       for (const volume of this.pod.spec.volumes) {
-        const folder = await this.#prepare(volume);
+        const folder = await prepareVolume(api, this.pod, volume, join(parent, 'volumes'));
         if (folder !== null) folders.set(volume.name, folder);
       }
       if (folders.size === this.pod.spec.volumes.length) return folders;
-      // As with the scheduler, this change makes the controller create a claim that is missing.
+      // This change makes the controller create a claim that is missing.
       const lastProbeTime = new Date().toISOString();
-      const conditions = [{ type: 'PodScheduled', status: 'False', lastProbeTime }];
+      const conditions = [{ type: 'Ready', status: 'False', lastProbeTime }];
       await this.#send('PATCH', '/status', { status: { conditions } });
       await sleep(RETRY_MS);
     }
     return null;
   }
 
-  /** A claim has a folder for as long as it exists. Other volumes belong to the pod. */
-  async #prepare({ name, secret, persistentVolumeClaim }: Volume): Promise<string | null> {
-    const { fsGroup } = this.pod.spec.securityContext;
-    let id = `${this.pod.metadata.uid}-${name}`;
-    if (persistentVolumeClaim) {
-      const claim = await this.#get(`persistentvolumeclaims/${persistentVolumeClaim.claimName}`);
-      if (claim === null || claim.metadata.deletionTimestamp) return null;
-      id = claim.metadata.uid;
-    }
-    const folder = join(this.#machine.folder, 'volumes', id);
-    mkdirSync(folder, { recursive: true });
-    chownSync(folder, 0, fsGroup);
-    chmodSync(folder, 0o2775);
-    if (secret) {
-      const found = await this.#get(`secrets/${secret.secretName}`);
-      if (found === null) return null;
-      for (const [key, value] of Object.entries(found.data)) {
-        writeFileSync(join(folder, key), value, { encoding: 'base64', mode: secret.defaultMode });
-      }
-    }
-    return folder;
-  }
-
   async #runContainer(network: PodNetwork, volumes: ReadonlyMap<string, string>): Promise<void> {
     const { metadata, spec } = this.pod;
-    const [{ command, env, volumeMounts }] = spec.containers;
+    const [{ command, volumeMounts }] = spec.containers;
     const { runAsUser, runAsGroup, fsGroup } = spec.securityContext;
-    const environment: Record<string, string> = {};
-    for (const variable of env) {
-      const value = await this.#valueOf(variable, environment);
-      if (value !== undefined) environment[variable.name] = value;
-    }
+    const environment = await environmentOf(this.#machine.api, this.pod);
     const container = await startContainer({
       hostname: metadata.name,
       networkNamespace: network.namespace,
@@ -220,24 +211,14 @@ export class PodWorker {
     const probing = this.#reportReadiness(container);
     const code = await container.exited;
     this.#container = null;
-    if (code !== 0 && !this.#isKilled) {
+    const hasFailed = code !== 0 && !this.#isKilled;
+    if (hasFailed) {
       this.#machine.failures.push(
         `${metadata.name} exited with ${code}:\n${this.log.slice(-1000)}`,
       );
     }
     await probing;
-  }
-
-  async #valueOf({ value = '', valueFrom }: Variable, earlier: Readonly<Record<string, string>>) {
-    if (valueFrom?.fieldRef) {
-      assert.equal(valueFrom.fieldRef.fieldPath, 'metadata.name');
-      return this.pod.metadata.name;
-    }
-    if (valueFrom?.configMapKeyRef) {
-      const { name, key } = valueFrom.configMapKeyRef;
-      return (await this.#get(`configmaps/${name}`))?.data[key];
-    }
-    return value.replace(/\$\((\w+)\)/g, (reference, name: string) => earlier[name] ?? reference);
+    if (hasFailed) await sleep(BACK_OFF_MS);
   }
 
   /** Runs until the container has ended. */
@@ -267,14 +248,10 @@ export class PodWorker {
     return this.#send('PATCH', '/status', { status });
   }
 
-  #get(path: string): Promise<DataObject | null> {
-    const { namespace } = this.pod.metadata;
-    return getObject(this.#machine.api, `/api/v1/namespaces/${namespace}/${path}`);
-  }
-
   async #send(method: string, suffix: string, content?: object): Promise<void> {
     const { namespace, name } = this.pod.metadata;
     const path = `/api/v1/namespaces/${namespace}/pods/${name}${suffix}`;
+    await this.#nodeRuns;
     const { status, body } = await this.#machine.api.send(method, path, content);
     assert.ok(status >= 200 && status < 300, `${method} ${path}: ${body}`);
   }

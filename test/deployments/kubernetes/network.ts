@@ -12,6 +12,7 @@ import { type EndpointSlice, type Service, watchObjects } from './objects.js';
 const GATEWAY = '10.244.0.1';
 /** The range that `ApiServer` gives to services. */
 const SERVICE_RANGE = '10.0.0.0/24';
+export const API_ADDRESS = '10.0.0.1';
 const DOMAIN = 'svc.cluster.local';
 
 /** For this long, DNS repeats an answer that may be out of date, as CoreDNS does. */
@@ -59,7 +60,14 @@ export class Network {
       const host = `${name}.${namespace}.${DOMAIN}`;
       if (isDeleted || this.#services.has(host)) return;
       this.#services.set(host, service);
-      if (service.spec.clusterIP !== 'None') this.#forward(service);
+      const { clusterIP, ports } = service.spec;
+      if (clusterIP === API_ADDRESS) {
+        forward(clusterIP, 443, () => '127.0.0.1', api.port);
+      } else if (clusterIP !== 'None') {
+        for (const { port, targetPort } of ports) {
+          forward(clusterIP, port, () => this.#anyReadyPod(service), targetPort);
+        }
+      }
     });
     const slices = '/apis/discovery.k8s.io/v1/endpointslices';
     await watchObjects<EndpointSlice>(api, slices, (slice, isDeleted) => {
@@ -82,6 +90,7 @@ export class Network {
     await ip(`-netns ${name} address add ${address}/16 dev eth0`);
     await ip(`-netns ${name} link set eth0 up`);
     await ip(`-netns ${name} link set lo up`);
+    await ip(`-netns ${name} route add ${SERVICE_RANGE} via ${GATEWAY}`);
     return { address, namespace: `/run/netns/${name}`, remove: () => ip(`link delete ${name}`) };
   }
 
@@ -93,22 +102,9 @@ export class Network {
       .filter(({ conditions }) => conditions.ready);
   }
 
-  /** Passes each connection to a random pod that is ready. */
-  #forward(service: Service): void {
-    for (const { port } of service.spec.ports) {
-      createServer({ noDelay: true }, (client) => {
-        const endpoints = this.#readyEndpoints(service);
-        const host = endpoints[randomInt(endpoints.length || 1)]?.addresses[0];
-        if (host === undefined) {
-          client.destroy();
-          return;
-        }
-        const pod = connect({ host, port, noDelay: true });
-        client.on('error', () => pod.destroy());
-        pod.on('error', () => client.destroy());
-        client.pipe(pod).pipe(client);
-      }).listen(port, service.spec.clusterIP);
-    }
+  #anyReadyPod(service: Service): string | undefined {
+    const endpoints = this.#readyEndpoints(service);
+    return endpoints[randomInt(endpoints.length || 1)]?.addresses[0];
   }
 
   #resolve(name: string): string[] {
@@ -151,4 +147,24 @@ export class Network {
     );
     return Buffer.concat([header, question, ...records]);
   }
+}
+
+/** Passes each connection on to the address that `choose` returns. */
+function forward(
+  address: string,
+  port: number,
+  choose: () => string | undefined,
+  targetPort: number,
+): void {
+  createServer({ noDelay: true }, (client) => {
+    const host = choose();
+    if (host === undefined) {
+      client.destroy();
+      return;
+    }
+    const target = connect({ host, port: targetPort, noDelay: true });
+    client.on('error', () => target.destroy());
+    target.on('error', () => client.destroy());
+    client.pipe(target).pipe(client);
+  }).listen(port, address);
 }

@@ -16,7 +16,7 @@ export interface ApiObject {
 
 /** A secret or a ConfigMap. */
 export interface DataObject extends ApiObject {
-  readonly data: Readonly<Record<string, string>>;
+  readonly data?: Readonly<Record<string, string>>;
 }
 
 export interface Probe {
@@ -31,11 +31,12 @@ export interface Variable {
   readonly value?: string;
   readonly valueFrom?: {
     readonly fieldRef?: { readonly fieldPath: string };
-    readonly configMapKeyRef?: { readonly name: string; readonly key: string };
+    readonly secretKeyRef?: { readonly name: string; readonly key: string };
   };
 }
 
 interface Container {
+  readonly image: string;
   readonly command: readonly string[];
   readonly env: readonly Variable[];
   readonly ports: readonly { readonly name: string; readonly containerPort: number }[];
@@ -48,15 +49,24 @@ interface Container {
   }[];
 }
 
-/** Without `secret` and `persistentVolumeClaim`, it is an `emptyDir`. */
+/** Without any of the optional fields, it is an `emptyDir`. */
 export interface Volume {
   readonly name: string;
-  readonly secret?: { readonly secretName: string; readonly defaultMode: number };
+  readonly secret?: {
+    readonly secretName: string;
+    readonly defaultMode: number;
+    readonly items?: readonly { readonly key: string }[];
+  };
+  readonly configMap?: { readonly name: string };
+  /** The token of the service account, and the authority of the API server. */
+  readonly projected?: object;
   readonly persistentVolumeClaim?: { readonly claimName: string };
 }
 
 export interface Pod extends ApiObject {
   readonly spec: {
+    readonly nodeName?: string;
+    readonly serviceAccountName: string;
     readonly containers: readonly [Container];
     readonly volumes: readonly Volume[];
     readonly securityContext: {
@@ -70,7 +80,7 @@ export interface Pod extends ApiObject {
 export interface Service extends ApiObject {
   readonly spec: {
     readonly clusterIP: string;
-    readonly ports: readonly { readonly port: number }[];
+    readonly ports: readonly { readonly port: number; readonly targetPort: number }[];
   };
 }
 

@@ -1,0 +1,6 @@
+{{- if .Values.enabled }}
+{{- range .Values.extraDeploy }}
+---
+{{ tpl (toYaml .) $ }}
+{{- end }}
+{{- end }}

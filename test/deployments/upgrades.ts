@@ -1,0 +1,269 @@
+// Upgrades of the Helm chart that go wrong, with Helm and without, and the chart within another one.
+// main.ts runs this file in namespaces of its own.
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
+import { writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { after, before, describe, test } from 'node:test';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { generateIdentity } from 'age-encryption';
+import { connect } from '../../src/client.js';
+import { run } from '../clients/programs.js';
+import { Counter } from './counter.js';
+import { startKubernetes } from './kubernetes/cluster.js';
+import type { PodWorker } from './kubernetes/kubelet.js';
+import { Release } from './release.js';
+import { eventually, idsOf, PROJECT } from './support.js';
+import { writeUmbrella } from './umbrella.js';
+
+const FIRST_RELEASE = '3310c23e31e2274314e75083b648e5fa07262a43';
+const NAMES = ['raftkv-0', 'raftkv-1', 'raftkv-2'];
+/** It passes the check of the configuration, but no pod has this address. */
+const CANNOT_LISTEN = '--set options.listen-peer-urls=http://192.0.2.7:2380';
+/** Longer than the updater waits before it replaces a pod that is down. */
+const WATCH_MS = 15_000;
+
+const kubernetes = await startKubernetes();
+
+/** Waits until the updater has logged `reason`. Until some time after that, no pod may stop. */
+async function assertStopsNone(release: Release, pods: readonly PodWorker[], reason: RegExp) {
+  const stopped = () => pods.filter((pod) => pod.isTerminating).map(({ pod }) => pod.metadata.name);
+  await eventually(() => stopped().length > 0 || assert.match(release.updater.log, reason));
+  await sleep(WATCH_MS);
+  assert.deepEqual(stopped(), []);
+}
+
+/** Waits until the cluster is well again. Only what `expected` matches may have failed. */
+async function recovered(release: Release, expected: RegExp): Promise<void> {
+  await release.run('kubectl rollout status deployment/raftkv-updater --timeout=5m');
+  await eventually(async () => {
+    const updaters = 'kubectl get pods --selector=app.kubernetes.io/name=raftkv-updater -o=name';
+    assert.equal((await release.run(updaters)).trim().split('\n').length, 1);
+  });
+  for (const failure of kubernetes.kubelet.takeFailures()) assert.match(failure, expected);
+  await release.settled(3);
+}
+
+async function quotasOf(release: Release): Promise<number[]> {
+  const pages = await Promise.all(
+    NAMES.map((name) => release.pod(name).get('metrics', '/metrics')),
+  );
+  return pages.map((page) => Number(/^\w+quota_backend_bytes (.*)/m.exec(page?.text ?? '')?.[1]));
+}
+
+/** Applies what `helm template` prints, as Argo CD does. Helm knows nothing of the cluster. */
+async function apply(release: Release, flags: string): Promise<void> {
+  const file = join(kubernetes.folder, 'rendered.yaml');
+  writeFileSync(file, await release.run(`helm template raftkv config/helm ${flags}`));
+  await release.run(`kubectl apply --filename=${file}`);
+}
+
+function upgrade(release: Release, flags: string): Promise<string> {
+  return release.run(`helm upgrade --install --reset-values raftkv config/helm ${flags}`);
+}
+
+for (const [title, namespace, deploy] of [
+  ['helm upgrade', 'helm', upgrade],
+  ['helm template and kubectl apply', 'applied', apply],
+] as const) {
+  describe(title, () => {
+    const release = new Release(kubernetes, namespace);
+    const pods = () => NAMES.map((name) => release.pod(name));
+    const quota = (size: string) => `--set options.quota-backend-bytes=${size}`;
+    let counter: Counter;
+
+    before(async () => {
+      await kubernetes.run(`kubectl create namespace ${namespace}`);
+      await deploy(release, '');
+      await release.settled(3);
+      counter = await Counter.start({ endpoints: [`raftkv.${namespace}.svc:2379`] });
+    });
+
+    after(async () => {
+      await counter?.stop();
+      await deploy(release, '--set replicas=0');
+    });
+
+    test('a configuration that the server rejects stops no pod', (t) =>
+      counter.during(t, async () => {
+        const running = pods();
+        await deploy(release, quota('4Gigs'));
+        await assertStopsNone(release, running, /expected a size[^]*stopping no pod/);
+        await deploy(release, '');
+        await recovered(release, /^raftkv-updater/);
+        assert.ok(running.every((pod) => !pod.isTerminating));
+      }));
+
+    test('while a node is down, no other pod stops, and then the upgrade goes on', (t) =>
+      counter.during(t, async () => {
+        const [, ...others] = pods();
+        const bringBack = await release.pod('raftkv-0').failNode();
+        try {
+          await deploy(release, quota('4Gi'));
+          await assertStopsNone(release, others, /waiting: raftkv-0 does not answer/);
+          await others[0]?.exec('raftkv', 'put', 'written', 'yes');
+        } finally {
+          bringBack();
+        }
+        await release.settled(3);
+        assert.deepEqual(await quotasOf(release), Array(3).fill(2 ** 32));
+      }));
+
+    if (deploy === apply) {
+      test('a pod that is down is replaced first, also on the way back to earlier values', (t) =>
+        counter.during(t, async () => {
+          await release.pod('raftkv-0').kill({ restarts: false });
+          await deploy(release, '');
+          await release.settled(3);
+          const order = release.updater.log.match(/(?<=replacing )raftkv-\d/g);
+          assert.deepEqual(order, ['raftkv-0', 'raftkv-2', 'raftkv-1']);
+          assert.deepEqual(await quotasOf(release), Array(3).fill(2 ** 31));
+        }));
+
+      test('a new number of voters reaches the cluster', (t) =>
+        counter.during(t, async () => {
+          await deploy(release, '--set replicas=5,voters=5');
+          await release.settled(5, 5);
+        }));
+      return;
+    }
+
+    test('a member that cannot start ends the upgrade, and a rollback replaces it', (t) =>
+      counter.during(t, async () => {
+        const others = pods().slice(0, 2);
+        await assert.rejects(deploy(release, `${CANNOT_LISTEN} --wait --timeout=10s`));
+        await assertStopsNone(release, others, /waiting: raftkv-2 does not answer/);
+        await release.run('helm rollback raftkv');
+        await recovered(release, /^raftkv-2 /);
+        assert.ok(others.every((pod) => !pod.isTerminating));
+      }));
+
+    test('an upgrade mends a cluster in which no member can start', (t) =>
+      counter.during(t, async () => {
+        await deploy(release, CANNOT_LISTEN);
+        await eventually(() => assert.match(release.updater.log, /waiting: raftkv-2 does not/));
+        await release.run('kubectl delete pod raftkv-0 raftkv-1');
+        await eventually(() => assert.match(release.updater.log, /raftkv-0 does not answer/));
+        await deploy(release, '');
+        await recovered(release, /^raftkv-\d /);
+      }));
+
+    test('kubectl rollout restart replaces the pods one by one', (t) =>
+      counter.during(t, async () => {
+        const running = pods();
+        await release.run('kubectl rollout restart statefulset/raftkv');
+        await eventually(() => assert.ok(running.every((pod) => pod.isTerminating)));
+        await release.settled(3);
+      }));
+  });
+}
+
+test('without storage, an upgrade leaves the last copy of the data alone', async (t) => {
+  const release = new Release(kubernetes, 'temporary');
+  await release.install('--set storage.enabled=false');
+  t.after(() => release.stop());
+  await release.settled(3);
+  const survivor = release.pod('raftkv-2');
+  await survivor.exec('raftkv', 'put', 'kept', 'yes');
+  await Promise.all(NAMES.slice(0, 2).map((name) => release.pod(name).kill({ restarts: false })));
+  await release.run('kubectl wait --for=condition=Ready=false pod/raftkv-2 --timeout=5m');
+  await release.upgrade('--set options.snapshot-count=5000');
+  await assertStopsNone(release, [survivor], /run `raftkv repair`/);
+  await survivor.exec('raftkv', 'repair', '--yes');
+  await release.settled(3);
+  assert.match(await release.pod('raftkv-0').exec('raftkv', 'get', 'kept'), /yes/);
+});
+
+describe('twice within another chart', () => {
+  const locks = new Release(kubernetes, 'umbrella', 'raftkv-locks');
+  const config = new Release(kubernetes, 'umbrella', 'raftkv-appconfig');
+  const exec = (...words: string[]) => config.pod('raftkv-appconfig-0').exec(...words);
+  const secret = (name: string, entry: string) =>
+    locks.run(`kubectl create secret generic ${name} --from-literal=${entry}`);
+  const chart = writeUmbrella(kubernetes.folder, {
+    locks: { zone: { from: 'node' }, service: { port: 80 } },
+    appConfig: {
+      replicas: 1,
+      voters: 1,
+      auth: { existingSecret: '{{ .Release.Name }}-root' },
+      backups: { enabled: true, encryption: { existingSecret: 'age' } },
+      extraEnv: [{ name: 'NODE_OPTIONS', value: '--title=from-the-chart' }],
+    },
+  });
+
+  before(async () => {
+    await kubernetes.run('kubectl create namespace umbrella');
+    await secret('raftkv-root', 'password=sesame');
+    await secret('age', `key=${await generateIdentity()}`);
+    await locks.run(`helm install raftkv ${chart}`);
+    await locks.settled(3);
+    await config.settled(1, 1);
+  });
+
+  after(() =>
+    locks.run(`helm upgrade raftkv ${chart} --set locks.replicas=0,appConfig.replicas=0`),
+  );
+
+  test('each alias is a cluster of its own', async () => {
+    await using client = await connect({ endpoints: ['raftkv-locks.umbrella.svc:80'] });
+    await client.put('place', 'locks');
+    assert.equal(await exec('raftkv', 'get', 'place'), '');
+  });
+
+  test('members read the zone from their node', async () => {
+    const members = await locks.settled(3);
+    assert.deepEqual(members.map(({ zone }) => zone).sort(), ['a', 'b', 'c']);
+  });
+
+  test('clients need the password of root', async () => {
+    const get = (login: string) => exec('sh', '-c', `${login} raftkv get key`);
+    await assert.rejects(get('RAFTKV_USER= RAFTKV_PASSWORD='), /user name is empty/);
+    await assert.rejects(get('RAFTKV_PASSWORD=wrong'), /authentication failed/);
+    await get('RAFTKV_PASSWORD=sesame');
+  });
+
+  test('backups are encrypted, and Node.js gets its options', async () => {
+    const header = await eventually(() => exec('sh', '-c', 'head --bytes=21 /backups/*.age'));
+    assert.equal(header, 'age-encryption.org/v1');
+    assert.match(await exec('cat', '/proc/1/cmdline'), /^from-the-chart/);
+  });
+
+  test('a command in a pod goes back to a backup', async () => {
+    const backup = await eventually(() => exec('sh', '-c', 'ls /backups/*.age'));
+    await exec('raftkv', 'put', 'later', 'yes');
+    const key = '--backup-key-file=/run/raftkv/backup/key';
+    await exec('raftkv', 'snapshot', 'restore', backup.trim(), key, '--yes');
+    assert.equal(await exec('raftkv', 'get', 'later'), '');
+  });
+});
+
+const hasFirstRelease = spawnSync('git', ['cat-file', '-e', FIRST_RELEASE], { cwd: PROJECT });
+const skip = hasFirstRelease.status !== 0 && 'this clone lacks the commit of 0.2.0';
+
+test('from the chart of 0.2.0, which has rendered the peer secret', { skip }, async (t) => {
+  const release = new Release(kubernetes, 'earlier');
+  const archive = join(kubernetes.folder, 'earlier.tgz');
+  const flags = [`--output=${archive}`, '--prefix=raftkv/', `${FIRST_RELEASE}:config/helm`];
+  await run('git', ['archive', ...flags], { cwd: PROJECT });
+  // The pods run the present program, which rejects this option.
+  await release.run(
+    `helm install raftkv ${archive} --create-namespace --set options.allow-founding=`,
+  );
+  t.after(() => release.stop());
+  await release.run('kubectl rollout status statefulset/raftkv --timeout=5m');
+  const running = NAMES.map((name) => release.pod(name));
+  const status = await eventually(() =>
+    release.pod('raftkv-0').exec('raftkv', 'status', '-w=json'),
+  );
+
+  await upgrade(release, '');
+  await assertStopsNone(release, running, /has lost the key/);
+  await release.run('helm rollback raftkv');
+
+  // The steps of docs/how-to/kubernetes.md.
+  await release.run('kubectl annotate secret raftkv-peer helm.sh/resource-policy=keep');
+  await upgrade(release, '--set peerSecret.existingSecret=raftkv-peer');
+  await recovered(release, /^raftkv-updater/);
+  assert.ok(running.every((pod) => pod.isTerminating));
+  assert.ok(idsOf(await release.settled(3)).every((id) => status.includes(id)));
+});
