@@ -9,6 +9,7 @@ import { Running } from './cli/processes.js';
 import { freePort } from './cluster/ports.js';
 import { cleanUp, folder } from './embed/support.js';
 import { until } from './until.js';
+import { installExample } from './week/service.js';
 
 const run = promisify(execFile);
 const root = resolve(dirname(fileURLToPath(import.meta.url)), '..');
@@ -51,7 +52,7 @@ for (const [example, lines] of Object.entries(EXPECTED)) {
 test('examples/service.ts shares flags and tenants, runs each tick once, and stops cleanly', async (t) => {
   const ports: { http: number; peer: number }[] = [];
   while (ports.length < 3) ports.push({ http: await freePort(), peer: await freePort() });
-  const TMPDIR = folder();
+  const [program, TMPDIR] = [installExample(folder()), folder()];
   const replicas = ports.map(({ http, peer }) => {
     const settings = {
       PEERS: ports.map((other) => `127.0.0.1:${other.peer}`).join(),
@@ -61,8 +62,7 @@ test('examples/service.ts shares flags and tenants, runs each tick once, and sto
       REPORT_MS: '100',
       TMPDIR,
     };
-    const program = [process.execPath, '--import', 'tsx'] as const;
-    const replica = new Running([join(root, 'examples', 'service.ts')], settings, { program });
+    const replica = new Running([program], settings, { program: [process.execPath] });
     t.after(() => replica.kill());
     return replica;
   });

@@ -23,6 +23,7 @@ const EXCEPT = '--except=';
 /** These begin first, so that no long process runs alone at the end. Folders and files. */
 const LONGEST = [
   'simulation',
+  'week',
   'cluster/automation.slow.test.ts',
   'cluster/self-managed.slow.test.ts',
   'compare',

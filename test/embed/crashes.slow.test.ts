@@ -32,7 +32,7 @@ async function threeReplicas(): Promise<Three<NodeOptions>> {
 
 async function start(options: NodeOptions): Promise<EmbeddedNode> {
   const signal = AbortSignal.timeout(120_000);
-  const node = await startNode({ ...options, logger: silentLogger, signal });
+  const node = await startNode({ logger: silentLogger, ...options, signal });
   atEnd(() => node.close());
   return node;
 }
@@ -60,16 +60,20 @@ test('replicas go on with their files after crashes, and delete them when they h
 
 test('replicas that close together, or without a majority, continue their cluster later', async () => {
   const all = await threeReplicas();
-  const startAll = () => Promise.all(all.map(start)) as Promise<Three<EmbeddedNode>>;
-  const first = await startAll();
+  const first = (await Promise.all(all.map(start))) as Three<EmbeddedNode>;
   await first[0].coordinator().put('key', 'value', { timeoutMs: 60_000 });
   await Promise.all(first.map((node) => node.close()));
 
   const [one, ...others] = (await startApplications(all)) as Three<Application>;
   await Promise.all(others.map((application) => application.kill()));
   await one.close();
-  assert.equal(hasFiles(all[0]), true);
-  assert.equal(await read((await startAll())[0]), 'value');
+
+  const warnings: object[] = [];
+  const logger = { ...silentLogger, warn: (fields: object) => void warnings.push(fields) };
+  const alone = await start({ ...all[0], logger });
+  await until('the replica says what to do', () => /delete this/.test(JSON.stringify(warnings)));
+  await Promise.all(all.slice(1).map(start));
+  assert.equal(await read(alone), 'value');
 });
 
 test('old files give way to a cluster that was bootstrapped without them', async () => {

@@ -3,8 +3,9 @@ import { existsSync } from 'node:fs';
 import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareDataDir } from '../../config/directories.js';
-import type { LoadedConfig } from '../../config/server-config.js';
+import type { LoadedConfig, ServerConfig } from '../../config/server-config.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
+import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
@@ -24,6 +25,8 @@ import { prepareTemporaryDirectory, removeTemporaryDirectory } from '../temporar
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
+/** A member that has no leader so many election timeouts after its start explains its files. */
+const FIRST_LEADER_TIMEOUTS = 5;
 
 export interface HostParts extends MemberPlan {
   readonly logger: Logger;
@@ -96,7 +99,7 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
 async function runMember(
   { config, warnings }: LoadedConfig,
   nodes: NodeServer,
-  { options, logger, signal }: HostParts,
+  { options, isTemporary, logger, signal }: HostParts,
 ): Promise<boolean> {
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   const failed = new AbortController();
@@ -119,6 +122,7 @@ async function runMember(
   const over = AbortSignal.any([signal, failed.signal]);
   if (!over.aborted) {
     nodes.serve(server);
+    if (isTemporary) void explainOldFiles(server, config, logger, over);
     await once(over, 'abort');
   }
   if (failed.signal.aborted) {
@@ -134,4 +138,21 @@ async function runMember(
   await nodes.drain();
   await server.stop();
   return server.member.hasLeft;
+}
+
+/** The application has chosen no directory, so its owner may not know that there are old files. */
+async function explainOldFiles(
+  server: Server,
+  { dataDir, electionTimeoutMs }: ServerConfig,
+  logger: Logger,
+  over: AbortSignal,
+): Promise<void> {
+  const late = new SystemClock().sleep(FIRST_LEADER_TIMEOUTS * electionTimeoutMs, over);
+  const isLate = await Promise.race([late.then(() => true), server.ready.then(() => false)]);
+  const { leaderId, log } = server.member.consensus;
+  if (!isLate || over.aborted || leaderId !== null || log.lastIndex === 0) return;
+  const remedy =
+    'Start the other replicas. If they are gone for good, keep the data with ' +
+    `\`raftkv repair --data-dir ${dataDir}\`, or stop all replicas and delete this directory`;
+  logger.warn({ dataDir, remedy }, 'the files of an earlier start have no leader');
 }

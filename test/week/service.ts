@@ -1,0 +1,165 @@
+import assert from 'node:assert/strict';
+import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { fileURLToPath } from 'node:url';
+import { transformSync } from 'esbuild';
+import { Running } from '../cli/processes.js';
+import { run } from '../clients/programs.js';
+import type { Sandbox } from '../names/sandbox.js';
+import { until } from '../until.js';
+
+const root = fileURLToPath(new URL('../..', import.meta.url));
+
+const NAME = 'api-headless.test';
+export const TICK_MS = 2_000;
+export const TENANTS = [...'abcdef'];
+const SETTINGS = {
+  PEERS: `${NAME}:2380`,
+  PEER_SECRET: 's'.repeat(32),
+  SCHEDULE: `*/${TICK_MS / 1_000} * * * * *`,
+  REPORT_MS: '600',
+};
+
+/** Installs the example as an application would, and returns its path. It only loses its types. */
+export function installExample(folder: string): string {
+  mkdirSync(join(folder, 'node_modules'));
+  symlinkSync(root, join(folder, 'node_modules', 'raftkv'));
+  for (const name of ['fastify', 'node-cron']) {
+    symlinkSync(join(root, 'node_modules', name), join(folder, 'node_modules', name));
+  }
+  const source = readFileSync(join(root, 'examples', 'service.ts'), 'utf8');
+  const program = join(folder, 'service.mjs');
+  writeFileSync(program, transformSync(source, { loader: 'ts' }).code);
+  return program;
+}
+
+/** A machine with its own addresses and temporary directory. */
+export interface Host {
+  readonly name: string;
+  readonly peerAddress: string;
+  readonly url: string;
+  readonly enter: readonly string[];
+  readonly tmpdir: string;
+}
+
+/** A line of the log. `time` is the Unix time in milliseconds. */
+export interface Line {
+  readonly time: number;
+  readonly msg: string;
+  readonly reason?: string;
+  readonly tick?: string;
+  readonly tenant?: string;
+  readonly token?: number;
+}
+
+/** One process of the example. */
+export class Replica {
+  /** When it was killed, or has exited. */
+  endedAt = Infinity;
+  isKilled = false;
+  readonly #process: Running;
+  readonly #lines: Line[] = [];
+  #parsed = 0;
+
+  constructor(
+    readonly host: Host,
+    program: string,
+  ) {
+    const [command = '', ...args] = [...host.enter, process.execPath];
+    const environment = {
+      ...SETTINGS,
+      TMPDIR: host.tmpdir,
+      NODE_COMPILE_CACHE: `${program}.cache`,
+    };
+    this.#process = new Running([program], environment, { program: [command, ...args] });
+    void this.#process.ended.then(() => (this.endedAt = Date.now()));
+  }
+
+  get name(): string {
+    return `${this.host.name}/${this.#process.pid}`;
+  }
+
+  get lines(): readonly Line[] {
+    const { stdout } = this.#process;
+    const end = stdout.lastIndexOf('\n') + 1;
+    const texts = stdout.slice(this.#parsed, end).split('\n');
+    this.#parsed = end;
+    for (const text of texts) if (text.startsWith('{')) this.#lines.push(JSON.parse(text) as Line);
+    return this.#lines;
+  }
+
+  async ready(): Promise<void> {
+    await this.#process.said(/Server listening/);
+  }
+
+  async stop(): Promise<void> {
+    this.#process.signal('SIGTERM');
+    await until(`${this.name} has stopped`, () => this.endedAt < Infinity);
+    assert.equal(await this.#process.ended, 0, `${this.name}: ${this.#process.stderr}`);
+  }
+
+  async kill(): Promise<void> {
+    this.isKilled = true;
+    await this.#process.kill();
+  }
+}
+
+/** examples/service.ts on several hosts, which find each other by DNS. */
+export class Service {
+  /** All processes that have ever run. */
+  readonly replicas: Replica[] = [];
+  readonly #hosts = new Set<Host>();
+  readonly #program: string;
+
+  constructor(private readonly sandbox: Sandbox) {
+    this.#program = installExample(sandbox.folder);
+    sandbox.reset('');
+  }
+
+  get running(): Replica[] {
+    return this.replicas.filter(({ endedAt }) => endedAt === Infinity);
+  }
+
+  async addHost(): Promise<Host> {
+    const { number, link, address, enter } = await this.sandbox.addHost();
+    // The example serves HTTP only on IPv4.
+    const [command = '', ...args] = enter;
+    await run(command, [...args, 'ip', 'address', 'add', `10.0.0.${number}/24`, 'dev', 'eth0']);
+    const tmpdir = mkdtempSync(join(this.sandbox.folder, 'tmp-'));
+    const url = `http://10.0.0.${number}:3000`;
+    const host = { name: link, peerAddress: address, url, enter, tmpdir };
+    this.#hosts.add(host);
+    this.#publish();
+    return host;
+  }
+
+  /** The host takes its files with it. */
+  async removeHost(host: Host): Promise<void> {
+    this.#hosts.delete(host);
+    this.#publish();
+    await run('ip', ['link', 'delete', host.name]);
+  }
+
+  /** Without a connection its packets are lost, and nobody is told. */
+  async connect({ name }: Host, isConnected: boolean): Promise<void> {
+    await run('ip', ['link', 'set', name, ...(isConnected ? ['master', 'hosts'] : ['nomaster'])]);
+  }
+
+  /** Resolves when all are ready. */
+  async start(hosts: readonly Host[]): Promise<void> {
+    const started = hosts.map((host) => new Replica(host, this.#program));
+    this.replicas.push(...started);
+    await Promise.all(started.map((replica) => replica.ready()));
+  }
+
+  async startOnNewHosts(count: number): Promise<void> {
+    const hosts: Host[] = [];
+    while (hosts.length < count) hosts.push(await this.addHost());
+    await this.start(hosts);
+  }
+
+  #publish(): void {
+    const addresses = Array.from(this.#hosts, ({ peerAddress }) => peerAddress);
+    this.sandbox.dns.records.set(NAME, addresses);
+  }
+}
