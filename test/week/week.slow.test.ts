@@ -162,16 +162,24 @@ async function playWeek(service: Service, tell: (text: string) => void): Promise
   tell(`${service.replicas.length} processes, ${interrupted.length} interrupted reports`);
 }
 
+/** Returns the path of a file with the lines of all replicas, in the order of time. */
+function saveLogs({ replicas }: Service): string {
+  const lines = replicas
+    .flatMap(({ name, lines }) => lines.map((line) => ({ replica: name, ...line })))
+    .sort((a, b) => a.time - b.time);
+  const path = join(tmpdir(), `raftkv-week-${WEEK_SEED}.log`);
+  writeFileSync(path, lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
+  return path;
+}
+
 test(`a week of the example, seed ${WEEK_SEED}`, { skip }, async (t) => {
   const service = new Service(await Sandbox.create());
   t.after(() => Promise.all(service.running.map((replica) => replica.kill())));
-  await playWeek(service, (text) => t.diagnostic(text)).catch((thrown: unknown) => {
-    const lines = service.replicas
-      .flatMap(({ name, lines }) => lines.map((line) => ({ replica: name, ...line })))
-      .sort((a, b) => a.time - b.time);
-    const path = join(tmpdir(), `raftkv-week-${WEEK_SEED}.log`);
-    writeFileSync(path, lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
-    t.diagnostic(`the logs of all replicas are in ${path}`);
-    throw thrown;
-  });
+  let isPassed = false;
+  try {
+    await playWeek(service, (text) => t.diagnostic(text));
+    isPassed = true;
+  } finally {
+    if (!isPassed || WEEK_ROUNDS) t.diagnostic(`the logs are in ${saveLogs(service)}`);
+  }
 });
