@@ -31,8 +31,7 @@ async function threeReplicas(): Promise<Three<NodeOptions>> {
 }
 
 async function start(options: NodeOptions): Promise<EmbeddedNode> {
-  const signal = AbortSignal.timeout(120_000);
-  const node = await startNode({ logger: silentLogger, ...options, signal });
+  const node = await startNode({ logger: silentLogger, ...options });
   atEnd(() => node.close());
   return node;
 }
