@@ -22,10 +22,12 @@ const SEMI_SPACE_MIB = 16;
 
 /** The least memory of a container, or of a unit of systemd. Large values need more. */
 export const MIN_CONTAINER_BYTES = 256 * MIB;
-/** What a member needs besides its old generation, at least: Node.js, LevelDB and buffers. */
-const OUTSIDE_HEAP_MIB = 136;
+/** What a member needs besides its old generation while clients write large values. */
+const OUTSIDE_HEAP_MIB = 300;
 /** The old generation may have this part of the rest. Buffers, caches and garbage grow with it. */
 const HEAP_PART = 0.6;
+/** It may always have this part of the container. */
+const LEAST_HEAP_PART = 0.25;
 /** In a smaller container, caches and queues shrink in proportion. */
 const FULL_BUFFERS_MIB = 1024;
 
@@ -35,7 +37,8 @@ const FULL_BUFFERS_MIB = 1024;
  */
 export function heapLimits(containerBytes = containerLimit(), heapMib = oldGenerationMib()) {
   const containerMib = Math.max(containerBytes, MIN_CONTAINER_BYTES) / MIB;
-  const mib = Math.min(heapMib, HEAP_PART * (containerMib - OUTSIDE_HEAP_MIB));
+  const restMib = containerMib - OUTSIDE_HEAP_MIB;
+  const mib = Math.min(heapMib, Math.max(HEAP_PART * restMib, LEAST_HEAP_PART * containerMib));
   return {
     keyBytes: KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB,
     clientBytes: CLIENT_MEMORY_PART * mib * MIB,
@@ -43,7 +46,7 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
     /** The factor for the limits of caches and queues, at most 1. */
     bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),
     /** Whether the container is full before V8 considers its heap to be so. */
-    isContainerSmaller: mib < heapMib,
+    isContainerSmaller: restMib < heapMib,
   };
 }
 

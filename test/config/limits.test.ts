@@ -142,7 +142,7 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   const [MIB, heapMib] = [2 ** 20, 256];
   const small = heapLimits(MIN_CONTAINER_BYTES, heapMib);
   const free = heapLimits(Infinity, heapMib);
-  assert.equal(Math.floor(small.keyBytes / MIB), 22);
+  assert.equal(Math.floor(small.keyBytes / MIB), 19);
   assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
   assert.deepEqual(heapLimits(2048 * MIB, heapMib), free);
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
