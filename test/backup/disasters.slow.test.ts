@@ -136,7 +136,7 @@ async function play(world: World, directory: string, count: (what: string) => vo
     // The choice counts when the new cluster has recorded it.
     if (chosen === undefined) continue;
     await world.backUp();
-    hasRival &&= isUnsure;
+    hasRival = isUnsure;
   }
 }
 
