@@ -1,4 +1,3 @@
-import { ConfigError } from '../../config/errors.js';
 import {
   AuthSettings,
   bytewise,
@@ -75,12 +74,6 @@ const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
  * for it.
  */
 export const FIRST_ENTRY = { index: 1, term: 1 };
-
-/**
- * A backup may need this many times the memory that keys may have. A member raises NOSPACE only
- * above that limit, and its backups must fit into a member with the same heap.
- */
-const MEMORY_TOLERANCE = 1.5;
 
 /** Each write is synced, so it should not be small. A member sends no heartbeats within one. */
 const BATCH_BYTES = 1024 * 1024;
@@ -205,8 +198,7 @@ export class EtcdBackup {
   /**
    * Counts the content. Call it before a restore: a member whose heap is too small would abort.
    *
-   * @param maxMemoryBytes see MemberOptions
-   * @throws ConfigError if the keys need too much memory
+   * @param maxMemoryBytes above this, it stops counting, because it needs memory for the keys too
    */
   census(maxMemoryBytes: number): Census {
     /** Of each key with its value. 0: it is deleted. */
@@ -223,13 +215,7 @@ export class EtcdBackup {
         dataBytes += size - (former ?? 0);
         memoryBytes += former === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
       }
-      if (memoryBytes <= MEMORY_TOLERANCE * maxMemoryBytes) continue;
-      throw new ConfigError(
-        `the backup does not fit into the heap: its first ${sizes.size} keys need more than the ` +
-          `${Math.round(maxMemoryBytes / 2 ** 20)} MiB that keys may have. Nothing was restored. ` +
-          'Give each member as much memory as those that wrote it, and raise ' +
-          '--max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
-      );
+      if (memoryBytes > maxMemoryBytes) break;
     }
     const users = this.#count('authUsers');
     return { keys, users, isAuthEnabled: this.#isAuthEnabled(), dataBytes, memoryBytes };

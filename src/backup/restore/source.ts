@@ -1,6 +1,7 @@
 import { access, constants, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { directoriesOf, restrictToOwner } from '../../config/directories.js';
+import { ConfigError } from '../../config/errors.js';
 import { heapLimits } from '../../config/heap.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { parseS3Url } from '../../config/urls.js';
@@ -11,7 +12,7 @@ import { PARTIAL } from '../../lib/files.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Disk } from '../../storage/disk.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
-import { withBackup } from '../format/reader.js';
+import { type EtcdBackup, withBackup } from '../format/reader.js';
 import { isBackupName, parseBackupName } from '../names.js';
 import { splitLocation } from '../stores/location.js';
 import type { BackupStore, StoredFile } from '../stores/store.js';
@@ -23,6 +24,11 @@ import { type Choice, restoredFrom, type Restorer } from './offers.js';
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The backups are listed again after this time. */
 const REFRESH_MS = 3_000;
+/**
+ * A backup may need this many times the memory that keys may have. A member raises NOSPACE only
+ * above that limit, and its backups must fit into a member with the same heap.
+ */
+const MEMORY_TOLERANCE = 1.5;
 
 interface Found extends StoredFile {
   readonly store: BackupStore;
@@ -109,7 +115,7 @@ export class RestoreSource implements Restorer {
     const { location, passedOver, unread } = choice;
     for (const directory of directoriesOf(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {
-      const content = backup.census(heapLimits().keyBytes);
+      const content = requireFit(backup, location);
       const revision = raisedRevision(backup.revision, Date.now(), logger);
       await restoreMember(disk, backup, {
         ...cluster,
@@ -157,6 +163,20 @@ export class RestoreSource implements Restorer {
       return unknown(asError(thrown).message);
     }
   }
+}
+
+/** Returns what the log says about the content. @throws ConfigError */
+function requireFit(backup: EtcdBackup, location: string) {
+  const { keyBytes } = heapLimits();
+  const maxBytes = MEMORY_TOLERANCE * keyBytes;
+  const { keys, users, isAuthEnabled, memoryBytes } = backup.census(maxBytes);
+  if (memoryBytes <= maxBytes) return { keys, users, isAuthEnabled };
+  throw new ConfigError(
+    `${location} does not fit into the heap: its keys (${keys} or more) need more than the ` +
+      `${Math.round(keyBytes / 2 ** 20)} MiB that they may have. Nothing was restored. ` +
+      'Give each member as much memory as those that wrote it: raise the limit of its container, ' +
+      'or --max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
+  );
 }
 
 /** Changes when the file is replaced. */
