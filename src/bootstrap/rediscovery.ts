@@ -182,7 +182,7 @@ export async function isReplaced(
 
 /**
  * Call it before a member starts. The only voter needs no peer to lead, so a copy of its data would
- * accept writes until discovery has found the original. So would temporary files that are left over.
+ * accept writes until discovery has found the original. So would old temporary files.
  *
  * @throws MemberError MEMBER_DATA_COPIED or MEMBER_REPLACED
  */
