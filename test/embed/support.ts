@@ -29,8 +29,10 @@ export function folder(): string {
 
 /** Replicas without `dataDir` that start from now on find no files of earlier ones. */
 export function useNewTmpdir(): string {
-  atEnd(() => (process.env['TMPDIR'] = TMPDIR));
-  return (process.env['TMPDIR'] = folder());
+  // Windows reads TEMP.
+  const use = (path: string) => (process.env['TMPDIR'] = process.env['TEMP'] = path);
+  atEnd(() => use(TMPDIR));
+  return use(folder());
 }
 
 export async function freeUrl(): Promise<string> {

@@ -149,8 +149,8 @@ async function explainOldFiles(
 ): Promise<void> {
   const late = new SystemClock().sleep(FIRST_LEADER_TIMEOUTS * electionTimeoutMs, over);
   const isLate = await Promise.race([late.then(() => true), server.ready.then(() => false)]);
-  const { leaderId, log } = server.member.consensus;
-  if (!isLate || over.aborted || leaderId !== null || log.lastIndex === 0) return;
+  const { isStopped, leaderId, log } = server.member.consensus;
+  if (!isLate || over.aborted || isStopped || leaderId !== null || log.lastIndex === 0) return;
   const remedy =
     'Start the other replicas. If they are gone for good, keep the data with ' +
     `\`raftkv repair --data-dir ${dataDir}\`, or stop all replicas and delete this directory`;
