@@ -9,7 +9,9 @@ COPY proto proto
 COPY src src
 # For `raftkv --version`. `npm run image` sets it; otherwise the commit is unknown.
 ARG SOURCE_COMMIT
-RUN npm run build && npm prune --omit=dev --ignore-scripts
+# koffi stays: Podman under systemd sets NOTIFY_SOCKET.
+RUN npm run build && mkdir /kept && mv node_modules/koffi node_modules/@koromix /kept \
+    && npm prune --omit=dev --ignore-scripts && cp -r /kept/. node_modules
 
 FROM node:24-bookworm-slim
 # MALLOC_ARENA_MAX, NODE_OPTIONS: see "Memory" in docs/explanation/space-and-memory.md

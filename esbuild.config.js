@@ -72,7 +72,7 @@ await buildProgram(
   PACKAGES,
 );
 await bundle({
-  entryPoints: { healthcheck: 'src/cli/healthcheck.ts' },
+  entryPoints: ['src/cli/healthcheck.ts'],
   format: 'esm',
   outdir: FOLDER,
 });
