@@ -124,6 +124,7 @@ test('cancels the calls of a node that cancels them or disconnects', async () =>
 test('a node is no successor if its request to stop overtakes the end of its connection', async () => {
   const { nodeSocket, memberSocket } = await socketPair();
   const nodes = new NodeServer({}, { name: 'n1', maxRequestBytes: MIB }, silentLogger);
+  atEnd(() => nodes.close());
   nodes.accept(memberSocket);
   const frames = new FrameSocket<NodeHead, MemberHead>(nodeSocket, clock, {
     onFrame: ignore,
