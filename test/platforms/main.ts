@@ -120,7 +120,7 @@ const isLinuxX64 = process.platform === 'linux' && process.arch === 'x64';
 for (const [name, platform] of Object.entries(PLATFORMS)) {
   if (positionals.length > 0 && !positionals.includes(name)) continue;
   const skip = isLinuxX64 ? platform.obstacle : 'needs Linux on x64';
-  await test(name, { skip }, async (t) => {
+  void test(name, { skip }, async (t) => {
     const runtime = platform.install();
     await t.test('a member keeps a write when it is killed', (t) => serverKeepsWrites(t, runtime));
     await t.test('an application embeds a member', () => applicationRuns(runtime));
