@@ -59,7 +59,7 @@ export async function restoreCluster(
     return await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).then(
       (response) => response.revision,
       // Since BEGIN, only the restore could change whether calls need a user.
-      (thrown: unknown) => (hasReason(thrown, 'USER_EMPTY') ? null : Promise.reject(thrown)),
+      (thrown: Error) => (hasReason(thrown, 'USER_EMPTY') ? null : Promise.reject(thrown)),
     );
   } catch (thrown) {
     // If this fails too, the lease expires.

@@ -23,7 +23,7 @@ async function backupOf(cluster: TestCluster): Promise<Buffer> {
 /** The keys with the first letters of their values. */
 async function contentOf(client: ClusterClient): Promise<string> {
   const { kvs } = await client.get('\0', ALL, PATIENT);
-  return kvs.map(({ key, value }) => `${key}=${String(value).slice(0, 5)}`).join();
+  return kvs.map(({ key, value }) => `${String(key)}=${String(value).slice(0, 5)}`).join();
 }
 
 /** Plays a story with three simulated members. */

@@ -2,9 +2,9 @@ import assert from 'node:assert/strict';
 import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { parse } from 'yaml';
-import { heapLimits, MIN_CONTAINER_BYTES } from '../../src/config/heap.js';
 import { DEFAULT_PROGRESS_INTERVAL_MS } from '../../src/api/services/watch.js';
 import { DEFAULT_QUOTA_BYTES } from '../../src/config/groups/maintenance.js';
+import { heapLimits, MIN_CONTAINER_BYTES } from '../../src/config/heap.js';
 import { options } from '../../src/config/options.js';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import {

@@ -158,8 +158,8 @@ export class EtcdBackup {
   readonly #orphans = new StringMap<Revision>();
 
   /**
-   * @param leaseMask unless it is 0, each lease gets another id. So no client can renew it, and keep
-   *   keys alive of which it does not know
+   * @param leaseMask unless it is 0, each lease gets another id. So no client can renew it, and
+   *   keep keys alive of which it does not know
    */
   constructor(
     file: BboltFile,
@@ -223,7 +223,8 @@ export class EtcdBackup {
 
   /** Reads all records, as a restore that drops the history does. */
   verify(): void {
-    for (const _ of this.#records(false));
+    const pages = this.#records(false)[Symbol.iterator]();
+    while (pages.next().done !== true);
   }
 
   hasLease(id: bigint): boolean {

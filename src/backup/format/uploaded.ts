@@ -68,7 +68,8 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<v
 async function problemOf(store: KvStore, open: () => EtcdBackup): Promise<string | null> {
   try {
     // The empty writes give the event loop its turns.
-    for (const _ of inBatches(open().writes(false))) await store.write([]);
+    const batches = inBatches(open().writes(false))[Symbol.iterator]();
+    while (batches.next().done !== true) await store.write([]);
     return null;
   } catch (thrown) {
     const kinds = [SnapshotStreamError, MalformedMessageError, NewerFormatError];
