@@ -1,4 +1,4 @@
-// Upgrades of the Helm chart that go wrong, with Helm and without, and the chart within another one.
+// Upgrades of the Helm chart that go wrong, with Helm and without, and the chart as a dependency.
 // main.ts runs this file in namespaces of its own.
 import assert from 'node:assert/strict';
 import { spawnSync } from 'node:child_process';
@@ -178,6 +178,8 @@ describe('twice within another chart', () => {
   const locks = new Release(kubernetes, 'umbrella', 'raftkv-locks');
   const config = new Release(kubernetes, 'umbrella', 'raftkv-appconfig');
   const exec = (...words: string[]) => config.pod('raftkv-appconfig-0').exec(...words);
+  const firstBackup = async () =>
+    (await eventually(() => exec('sh', '-c', 'ls /backups/*.age'))).split('\n')[0] ?? '';
   const secret = (name: string, entry: string) =>
     locks.run(`kubectl create secret generic ${name} --from-literal=${entry}`);
   const chart = writeUmbrella(kubernetes.folder, {
@@ -223,16 +225,15 @@ describe('twice within another chart', () => {
   });
 
   test('backups are encrypted, and Node.js gets its options', async () => {
-    const header = await eventually(() => exec('sh', '-c', 'head --bytes=21 /backups/*.age'));
-    assert.equal(header, 'age-encryption.org/v1');
+    assert.equal(await exec('head', '--bytes=21', await firstBackup()), 'age-encryption.org/v1');
     assert.match(await exec('cat', '/proc/1/cmdline'), /^from-the-chart/);
   });
 
   test('a command in a pod goes back to a backup', async () => {
-    const backup = await eventually(() => exec('sh', '-c', 'ls /backups/*.age'));
+    const backup = await firstBackup();
     await exec('raftkv', 'put', 'later', 'yes');
     const key = '--backup-key-file=/run/raftkv/backup/key';
-    await exec('raftkv', 'snapshot', 'restore', backup.trim(), key, '--yes');
+    await exec('raftkv', 'snapshot', 'restore', backup, key, '--yes');
     assert.equal(await exec('raftkv', 'get', 'later'), '');
   });
 });
@@ -256,11 +257,15 @@ test('from the chart of 0.2.0, which has rendered the peer secret', { skip }, as
     release.pod('raftkv-0').exec('raftkv', 'status', '-w=json'),
   );
 
+  // The steps of docs/how-to/kubernetes.md, at first without those for the secret.
+  const strategy = { spec: { updateStrategy: { type: 'OnDelete', rollingUpdate: null } } };
+  const patch = `kubectl patch statefulset raftkv --patch=${JSON.stringify(strategy)}`;
+  await release.run(patch);
   await upgrade(release, '');
   await assertStopsNone(release, running, /has lost the key/);
   await release.run('helm rollback raftkv');
 
-  // The steps of docs/how-to/kubernetes.md.
+  await release.run(patch);
   await release.run('kubectl annotate secret raftkv-peer helm.sh/resource-policy=keep');
   await upgrade(release, '--set peerSecret.existingSecret=raftkv-peer');
   await recovered(release, /^raftkv-updater/);
