@@ -30,8 +30,8 @@ export function isBackupName(name: string): boolean {
 }
 
 /**
- * Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between
- * time and revision, 0.2.0 accepts only the letters from `a` to `f`, and `h`.
+ * Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`.
+ * Between time and revision, 0.2.0 accepts only the letters from `a` to `f`, and `h`.
  */
 export function formatBackupName(name: BackupName): string {
   return [

@@ -1,3 +1,4 @@
+import { isDeepStrictEqual } from 'node:util';
 import { hostname } from 'node:os';
 import { ConfigError } from './errors.js';
 import { type NameOf, type OptionKey, options, type OptionValues } from './options.js';
@@ -92,6 +93,6 @@ export function selfManagementWarnings(
     : ['voters', 'allowBootstrap', 'lostCluster', 'leaveOnStop'];
   const condition = `${isSelfManaged ? 'with' : 'without'} ${nameOf('join')}`;
   const isChanged = (key: OptionKey) =>
-    String(values[key]) !== String(options[key].read(undefined, ''));
+    !isDeepStrictEqual(values[key], options[key].read(undefined, ''));
   return ignored.filter(isChanged).map((key) => `${nameOf(key)} has no effect ${condition}`);
 }

@@ -115,7 +115,8 @@ export class World {
       this.#cluster.leader = random.pick(NAMES);
       this.#change();
       if (random.chance(0.3)) await this.stop();
-      if (random.chance(0.1)) await this.#repair();
+      const isRepaired = random.chance(0.1);
+      if (isRepaired) await this.#repair();
       else if (random.chance(0.1)) hasForked = await this.#fork();
       await this.#run(random.real(0, 2 * INTERVAL_MS));
     }

@@ -48,7 +48,8 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
     const [first] = damaged;
-    const onlyDamaged = `${first} is damaged, and there is no other backup; name one with --restore-from`;
+    const onlyDamaged =
+      `${first} is damaged, and there is no other backup; ` + 'name one with --restore-from';
     return { ...offer, backup: undefined, problem: first ? onlyDamaged : problem };
   }
   const { time = 0, timelineId = '', revision = 0 } = parseBackupName(location) ?? {};

@@ -21,8 +21,8 @@ const skipHashCheck = toggle(
 const list = defineCommand({
   usage: 'snapshot list <location>',
   description:
-    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, by their revisions. A restore takes ' +
-    'the one that is marked as newest. If several are, it waits for your choice. ' +
+    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, by their revisions. ' +
+    'A restore takes the one that is marked as newest. If several are, it waits for your choice. ' +
     'The command reads only their names, and does not verify them.',
   examples: ['raftkv snapshot list s3://my-bucket/raftkv/ -w table'],
   hasTable: true,

@@ -75,8 +75,9 @@ export const maintenance = {
     flag: 'backup-dir',
     kind: backupLocation,
     help:
-      'Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data returns from ' +
-      'the newest one. The folder must exist, on another disk than the data. S3 needs AWS_REGION or ' +
+      'Folder or s3://BUCKET/PREFIX/ for scheduled backups. A cluster without data returns ' +
+      'from the newest one. The folder must exist, on another disk than the data. ' +
+      'S3 needs AWS_REGION or ' +
       'AWS_ENDPOINT_URL, and a role or AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY. ' +
       'Empty: no backups.',
   }),
