@@ -1,5 +1,5 @@
-import { isDeepStrictEqual } from 'node:util';
 import { hostname } from 'node:os';
+import { isDeepStrictEqual } from 'node:util';
 import { ConfigError } from './errors.js';
 import { type NameOf, type OptionKey, options, type OptionValues } from './options.js';
 import { type PeerPort, unprotectedPeerUrl } from './peer-secret.js';
