@@ -264,6 +264,8 @@ test('from the chart of 0.2.0, which has rendered the peer secret', { skip }, as
   await upgrade(release, '');
   await assertStopsNone(release, running, /has lost the key/);
   await release.run('helm rollback raftkv');
+  // The garbage collector does not run here.
+  await release.run('kubectl delete replicaset,pod -l app.kubernetes.io/name=raftkv-updater');
 
   await release.run(patch);
   await release.run('kubectl annotate secret raftkv-peer helm.sh/resource-policy=keep');
