@@ -88,7 +88,8 @@ export async function readNewPassword(user: string): Promise<string> {
 /** Parses `--user` and `--password`. Prompts for a missing password. Undefined without a user. */
 export async function readLogin(user: string, password: string): Promise<Login | undefined> {
   if (user === '') return undefined;
-  if (password !== '') return { username: user, password };
+  // In the chart, the variable has the content of `--initial-root-password-file`.
+  if (password !== '') return { username: user, password: password.replace(/\r?\n$/, '') };
   const [, username = '', given] = /^([^:]*)(?::([\s\S]*))?$/.exec(user) ?? [];
   return { username, password: given ?? (await readPassword('Password: ')) };
 }

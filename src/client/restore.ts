@@ -23,6 +23,8 @@ export interface ClusterRestore {
   readonly id: bigint;
   /** The name of the backup, for the audit log. */
   readonly backup: string;
+  /** The timeline in that name, if it is one of a scheduled backup. */
+  readonly backupTimelineId?: bigint | undefined;
   readonly sizeBytes: number;
   /** Returns PART_BYTES of the backup, or its rest. */
   readonly read: (offset: number) => Promise<Buffer>;
@@ -40,7 +42,7 @@ export async function restoreCluster(
   client: Client,
   restore: ClusterRestore,
 ): Promise<number | null> {
-  const { id, backup, sizeBytes, clock, signal } = restore;
+  const { id, backup, backupTimelineId = 0n, sizeBytes, clock, signal } = restore;
   const send = (request: Input<RestoreRequest>, timeoutMs: number, until?: AbortSignal) => {
     const method = request.step === Step.UPLOAD ? RestoreService.Upload : RestoreService.Restore;
     const options = { timeoutMs, isIdempotent: true, waitForReady: true, signal: until };
@@ -48,7 +50,7 @@ export async function restoreCluster(
   };
   const ended = new AbortController();
   try {
-    await send({ step: Step.BEGIN, sizeBytes }, STEP_TIMEOUT_MS, signal);
+    await send({ step: Step.BEGIN, sizeBytes, backupTimelineId }, STEP_TIMEOUT_MS, signal);
     void keepAlive(client, id, clock, ended.signal);
     await restore.save();
     for (let offset = 0; offset < sizeBytes; offset += PART_BYTES) {

@@ -120,7 +120,7 @@ export interface TimelineRecord {
   readonly origin: bigint;
   readonly ancestors: readonly bigint[];
   /**
-   * The timeline of the backup that the cluster began with, and those that it has passed over. They
+   * The timelines of the backups that the cluster has restored, and those that it passed over. They
    * are no `ancestors`: their members may be alive and have newer data, so they must not give way.
    */
   readonly restoredFrom: readonly bigint[];
@@ -130,6 +130,9 @@ export interface TimelineRecord {
    */
   readonly restores: readonly bigint[];
 }
+
+/** For `restoredFrom` and for `restores`. Each batch of changes writes them with the state. */
+export const MAX_PAST_TIMELINES = 8;
 
 /** The current members and the ids of removed ones. */
 export interface MemberList {

@@ -68,11 +68,12 @@ export class RestoreTable {
 
   /** Executes `CommandKind.restore`. @throws KvError KV_RESTORE_REFUSED */
   execute(request: Buffer, index: number): void {
-    const { step, id, sizeBytes, offset, data, nowMs } = RestoreRequest.decode(request);
+    const decoded = RestoreRequest.decode(request);
+    const { step, id, offset, data, nowMs } = decoded;
     const { upload } = this;
     if (this.completed.includes(id)) return;
     if (upload?.id !== id) {
-      if (step === Step.BEGIN) this.#begin(id, sizeBytes, index);
+      if (step === Step.BEGIN) this.#begin(decoded, index);
       else if (step !== Step.CANCEL) throw restoreRefused('it was cancelled, or has timed out');
     } else if (step === Step.UPLOAD) {
       this.#append(upload, offset, data);
@@ -97,7 +98,7 @@ export class RestoreTable {
     return this.#writes.splice(0);
   }
 
-  #begin(id: bigint, sizeBytes: number, grantIndex: number): void {
+  #begin({ id, sizeBytes, backupTimelineId }: RestoreRequest, grantIndex: number): void {
     if (this.upload !== undefined) {
       const end = `if its command has ended, it times out in about ${RESTORE_TTL_SECONDS} s`;
       throw restoreRefused(`another one is under way; ${end}`);
@@ -105,7 +106,7 @@ export class RestoreTable {
     if (id <= 0n) throw restoreRefused('its id must be positive');
     const lease = { id, ttlSeconds: RESTORE_TTL_SECONDS, grantIndex, remainingSeconds: 0 };
     this.leases.grant({ ...lease, owner: '' }, 0);
-    this.upload = { id, sizeBytes, receivedBytes: 0, finishedMs: 0 };
+    this.upload = { id, sizeBytes, backupTimelineId, receivedBytes: 0, finishedMs: 0 };
   }
 
   #append(upload: Upload, offset: number, data: Buffer): void {

@@ -203,6 +203,11 @@ export class KvStateMachine {
     return this.#alarms;
   }
 
+  /** The id of the restore that is under way, and of its lease. */
+  get restoreId(): bigint | undefined {
+    return this.#tables.restore.upload?.id;
+  }
+
   /** Then no other entry may be applied, and nothing may be read. See RestoreTable. */
   get isRestoreDue(): boolean {
     return this.#tables.restore.isDue;

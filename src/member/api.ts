@@ -164,6 +164,8 @@ export interface MemberApi {
    * due. Once false, it stays false.
    */
   readonly isAwaitingVote: boolean;
+  /** Reads wait or fail until a snapshot or a restore has replaced the data. */
+  readonly isReplacingData: boolean;
   /**
    * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
    * no longer the leader.

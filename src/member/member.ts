@@ -184,6 +184,10 @@ export class Member implements MemberApi {
     return consensus.knowsRecentCommits() && this.#parts.applier.lastApplied >= consensus.readIndex;
   }
 
+  get isReplacingData(): boolean {
+    return this.#parts.applier.isInstalling;
+  }
+
   /** The key space is damaged, and no snapshot has replaced it yet. */
   get isDamaged(): boolean {
     return this.#parts.applier.isDamaged;

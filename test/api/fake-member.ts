@@ -102,6 +102,7 @@ export class FakeMember implements MemberApi {
   readonly memberChanges: MemberChange[] = [];
   changeOutcome: Outcome<readonly MemberRecord[]> = [];
   isAwaitingVote = false;
+  readonly isReplacingData = false;
   readonly membership: MemberApi['membership'] & { isLearner: boolean } = {
     isLearner: false,
     get servesClients() {

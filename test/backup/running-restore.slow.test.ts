@@ -1,11 +1,29 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
+import { createInitialRoot } from '../../src/api/auth/initial-root.js';
+import { probes } from '../../src/api/http/probes.js';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { type ClusterRestore, PART_BYTES, restoreCluster } from '../../src/client/restore.js';
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
-import { CommandKind, FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
-import { AuthService, MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
-import { RestoreRequest } from '../../src/rpc/generated/raftkv.status.js';
+import {
+  AuthOperation,
+  CommandKind,
+  encodeAuthCommand,
+  FIRST_COMMAND_VERSION,
+} from '../../src/kv/commands.js';
+import { type Logger, silentLogger } from '../../src/lib/logger.js';
+import { promised } from '../../src/member/api.js';
+import { Member } from '../../src/member/member.js';
+import {
+  AuthService,
+  AuthUserAddRequest,
+  MaintenanceService,
+} from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+} from '../../src/rpc/generated/raftkv.status.js';
+import type { Input } from '../../src/rpc/message.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
 import { startLeader, write } from '../member/support.js';
 
@@ -203,4 +221,71 @@ test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
   await assert.rejects(write(member, CommandKind.restore, RestoreRequest.encode({ id: 1n })), {
     code: 'KV_NOT_CAPABLE',
   });
+});
+
+/** Takes a backup of a single member, and restores it there. */
+async function restoreOwnBackup(member: Member, more: Input<RestoreRequest> = {}): Promise<void> {
+  const backup = await member.openBackup();
+  const chunks: Buffer[] = [];
+  for (let chunk = await backup.nextChunk(); chunk; chunk = await backup.nextChunk()) {
+    chunks.push(chunk);
+  }
+  const data = Buffer.concat(chunks);
+  const request = { id: 1n, sizeBytes: data.length, data, ...more };
+  for (const step of [Step.BEGIN, Step.UPLOAD, Step.FINISH]) {
+    await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
+  }
+}
+
+function createRoot(member: Member): Promise<void> {
+  const { clock } = Member.inspect(member).context;
+  const hashPassword = async () => 'a hash';
+  return createInitialRoot({ member, hashPassword, clock, logger: silentLogger });
+}
+
+test('/livez succeeds while a member replaces its data', async (t) => {
+  const events: string[] = [];
+  const probe = async () => {
+    const livez = probes(member, silentLogger, { successes: 0, failures: 0 }).get('/livez');
+    events.push(`/livez ${(await livez?.(new URLSearchParams()))?.status}`);
+  };
+  const logger: Logger = {
+    ...silentLogger,
+    child: () => logger,
+    info: (_fields, message) => void (message.startsWith('replacing the data') && probe()),
+    warn: (_fields, message) => void (message.startsWith('restored') && events.push('restored')),
+  };
+  const { member } = await startLeader(t, {}, { logger });
+  await restoreOwnBackup(member);
+  assert.deepEqual(events, ['/livez 200', 'restored']);
+});
+
+test('a cluster that never had users still gets its initial root after a restore', async (t) => {
+  const { member } = await startLeader(t);
+  await restoreOwnBackup(member);
+  await createRoot(member);
+  assert.ok(member.auth.view.isEnabled);
+});
+
+test('only root can keep a restore alive, and so keep writes refused', async (t) => {
+  const { member } = await startLeader(t);
+  const alice = AuthUserAddRequest.encode({ name: 'alice', options: { noPassword: true } });
+  await createRoot(member);
+  const asRoot = { caller: { user: 'root', revision: member.auth.view.revision } };
+  const propose = (kind: CommandKind, request: Buffer) =>
+    promised((done) => member.propose(kind, request, asRoot, done));
+  await propose(CommandKind.auth, encodeAuthCommand(AuthOperation.userAdd, alice));
+  await propose(CommandKind.restore, RestoreRequest.encode({ id: 1n }));
+
+  await assert.rejects(member.leaseKeepAlive(1n, { caller: { user: 'alice', revision: null } }), {
+    code: 'KV_PERMISSION_DENIED',
+  });
+  assert.ok((await member.leaseKeepAlive(1n, asRoot)).ttlSeconds > 0);
+});
+
+test('a cluster follows the timeline of the backup that it has restored', async (t) => {
+  const { member } = await startLeader(t);
+  const former = member.timelineId;
+  await restoreOwnBackup(member, { backupTimelineId: 0xabcn });
+  assert.deepEqual(member.pastTimelines, [former, 0xabcn]);
 });

@@ -43,6 +43,14 @@ test('a command receives the flags that it declares, with their types', async (t
   ]);
 });
 
+test('the password loses a final newline, as the file of root does', async () => {
+  const { auth } = await readGlobals(
+    new Map(Object.entries({ user: 'root', password: 'a\n' })),
+    false,
+  );
+  assert.deepEqual(auth, { username: 'root', password: 'a' });
+});
+
 test('arguments and values keep their text', () => {
   for (const word of ['007', '1e3', '0x10', '1.50', 'true', '"a"', "'a'", 'a=b', 'help', '-', '']) {
     assert.deepEqual(parse(`--prefix ${word} ${word} -- ${word}`).args, [word, word, word]);

@@ -51,7 +51,8 @@ export function probes(
       });
   const serializableRead = localRead(isRefusal);
   // A member whose data are being replaced is not ready, but must not be restarted.
-  const livenessRead = localRead((error) => isRefusal(error) || isRepair(error));
+  const anyAnswer = localRead((error) => isRefusal(error) || isRepair(error));
+  const livenessRead: Check = async () => (member.isReplacingData ? undefined : anyAnswer());
   const nonLearner: Check = async () => {
     if (!member.membership.servesClients) throw new Error('not supported for learner');
     if (member.isAwaitingVote) throw new Error('waiting for the vote that this member is due');

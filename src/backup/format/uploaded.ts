@@ -6,12 +6,14 @@ import {
   AuthSettings,
   AuthStore,
   decodeAuthRecord,
+  FIRST_AUTH_REVISION,
   ROOT,
   SETTINGS_KEY,
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { encodeLeaseKey } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
+import { MAX_PAST_TIMELINES } from '../../kv/members.js';
 import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
 import { BLOCK_BYTES, blockKey, removalsOf } from '../../kv/restore.js';
@@ -22,9 +24,6 @@ import { MalformedMessageError } from '../../rpc/wire.js';
 import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
 import { BboltFile, type ByteSource } from './bbolt.js';
 import { EtcdBackup, inBatches } from './reader.js';
-
-/** They are part of the state, which is written with each batch of changes. */
-const MAX_RESTORES = 8;
 
 /**
  * If a restore is due, replaces the keys, leases, users and alarms in the store by those of the
@@ -87,18 +86,20 @@ async function clear(store: KvStore, table: Table): Promise<void> {
 function restoredState(
   state: StateRecord,
   backup: EtcdBackup,
-  { id, finishedMs }: Upload,
+  { id, finishedMs, backupTimelineId }: Upload,
   logger: Logger,
 ): StateRecord {
   const { revisionRecords, finishedCompactRevision } = backup.state();
   const revision = raisedRevision(Math.max(state.revision, backup.revision), finishedMs, logger);
+  const restoredFrom = [backupTimelineId, ...state.timelineRestoredFrom].filter(Boolean);
   return {
     ...state,
     revision,
     compactRevision: revision,
     finishedCompactRevision,
     revisionRecords,
-    timelineRestores: [id, ...state.timelineRestores].slice(0, MAX_RESTORES),
+    timelineRestores: [id, ...state.timelineRestores].slice(0, MAX_PAST_TIMELINES),
+    timelineRestoredFrom: [...new Set(restoredFrom)].slice(0, MAX_PAST_TIMELINES),
   };
 }
 
@@ -120,9 +121,11 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
     if (present.hasRole(user, ROOT)) writes.delete(nameOf(userKey(user)));
   }
   const former = AuthSettings.decode(writes.get(nameOf(SETTINGS_KEY))?.value as Buffer);
+  const highest = Math.max(present.revision, former.revision);
   const value = AuthSettings.encode({
     isEnabled: present.isEnabled || former.isEnabled,
-    revision: Math.max(present.revision, former.revision) + 1,
+    // `--initial-root-password-file` must still see that the store has never had users.
+    revision: highest === FIRST_AUTH_REVISION ? highest : highest + 1,
   });
   writes.set(nameOf(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });
   return [...writes.values()];

@@ -1,13 +1,15 @@
 import { type StateRecord, stateWrite } from '../../kv/load.js';
-import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
+import {
+  encodeMemberKey,
+  encodeMemberRecord,
+  MAX_PAST_TIMELINES,
+  type MemberRecord,
+} from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY, inBatches } from '../format/reader.js';
-
-/** They are part of the state, which is written with each batch of changes. */
-const MAX_RESTORED_FROM = 8;
 
 /** A member, and the cluster that it is restored in or has joined. */
 export interface ClusterMember {
@@ -76,7 +78,7 @@ async function fill(
   const restored = bumped(backup.state(), bumpRevision);
   // The same for all members that are restored with the same data.
   const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
-  const timelineRestoredFrom = restoredFrom.slice(0, MAX_RESTORED_FROM);
+  const timelineRestoredFrom = restoredFrom.slice(0, MAX_PAST_TIMELINES);
   const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom });
   await kv.write([...records, state]);
 }

@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
-import { stampOf } from '../../backup/names.js';
+import { parseBackupName, stampOf } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
@@ -122,7 +122,10 @@ async function consequencesOf(
     '  uses it. The new fencing tokens are higher. Watches end as compacted.',
   ];
   if (enabled) {
-    lines.push('- Authentication stays enabled. Users with the role root stay as they are now.');
+    lines.push(
+      '- Authentication stays enabled, and the users who have the role root now stay as they are.',
+      '  The others get their former passwords and roles back, also deleted administrators.',
+    );
   } else if (backup.isAuthEnabled) {
     lines.push('- The backup enables authentication. You then need one of its users.');
   }
@@ -143,6 +146,7 @@ async function execute(client: Client, backup: Backup, options: RunningRestore):
       restoreCluster(client, {
         id,
         backup: backup.location,
+        backupTimelineId: parseBackupName(backup.location)?.timelineId,
         sizeBytes: backup.sizeBytes,
         save: async () => void (saved = await savePresentState(id, options, signal)),
         async read(offset) {

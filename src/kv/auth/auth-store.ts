@@ -13,7 +13,7 @@ import type { KvWrite } from '../ports.js';
 export const ROOT = 'root';
 
 /** The auth revision before the first change of users and roles. */
-const FIRST_AUTH_REVISION = 1;
+export const FIRST_AUTH_REVISION = 1;
 
 /** Called when a command changes users or roles. Must not throw, and must not change the store. */
 export interface AuthListener {

@@ -89,6 +89,8 @@ export class Leases {
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
+    // Writes are refused as long as this lease exists.
+    if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
   }
