@@ -51,7 +51,7 @@ await buildProgram({ entryPoints: { age: 'age-encryption', yaml: 'yaml' } }, {})
 await buildProgram(
   {
     entryPoints: { main: 'src/cli/main.ts' },
-    // The first loads native code. `level` must be in the bundle: see src/storage/leveldb/README.md.
+    // The first loads native code. `level` must be in the bundle (src/storage/leveldb/README.md).
     // grpc-js needs the second only for a service that raftkv does not offer.
     external: ['classic-level', '@grpc/proto-loader'],
   },
@@ -62,7 +62,8 @@ await buildProgram(
   {
     stdin: {
       contents: `
-        if (require('node:worker_threads').isMainThread) module.exports = require('./cli/server.ts');
+        const { isMainThread } = require('node:worker_threads');
+        if (isMainThread) module.exports = require('./cli/server.ts');
         else require('./embed/thread/main.ts');`,
       resolveDir: 'src',
     },

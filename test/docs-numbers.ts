@@ -44,7 +44,10 @@ const ABOUT_PART = 0.05;
 const src = fileURLToPath(new URL('../src', import.meta.url));
 const sources = readdirSync(src, { recursive: true, encoding: 'utf8' })
   .filter((name) => /\.tsx?$/.test(name) && !name.includes('generated'))
-  .map((name) => ({ name: `/${name.replaceAll(sep, '/')}`, text: readFileSync(join(src, name), 'utf8') }));
+  .map((name) => ({
+    name: `/${name.replaceAll(sep, '/')}`,
+    text: readFileSync(join(src, name), 'utf8'),
+  }));
 
 /** @param file the end of a path in src, without the extension. Empty: all files */
 function valueOfName(name: string, file: string): number {

@@ -108,7 +108,9 @@ test('the settings of a member are a valid configuration without warnings', asyn
 
 test('prints how to make a Secret of a certificate with a wildcard', async () => {
   const { dir, first } = await created('kv=kv.default.svc,*.kv-peers.default.svc');
-  assert.ok(first.stdout.endsWith(`kubectl create secret generic kv-tls --from-file=${join(dir, 'kv')}\n`));
+  assert.ok(
+    first.stdout.endsWith(`kubectl create secret generic kv-tls --from-file=${join(dir, 'kv')}\n`),
+  );
 });
 
 test('adds to an authority, and never replaces a key', async () => {

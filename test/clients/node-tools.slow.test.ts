@@ -105,11 +105,18 @@ for (const bundler of ['turbopack', 'webpack']) {
 }
 
 test('a bundle of webpack has no native code, and runs beside the installed package', async () => {
-  const options = { mode: 'production', target: 'node', entry: './runtime.mjs', output: { path: join(project, 'out'), filename: 'webpack.cjs' } };
+  const options = {
+    mode: 'production',
+    target: 'node',
+    entry: './runtime.mjs',
+    output: { path: join(project, 'out'), filename: 'webpack.cjs' },
+  };
   const program = `require('webpack')(${JSON.stringify(options)}, (error, stats) =>
     console.log(error ?? stats.toString('errors-only')))`;
   assert.equal((await run(process.execPath, ['--eval', program], { cwd: project })).trim(), '');
-  assert.ok(!readFileSync(join(project, 'out/webpack.cjs'), 'utf8').includes('LEVEL_NOT_SUPPORTED'));
+  assert.ok(
+    !readFileSync(join(project, 'out/webpack.cjs'), 'utf8').includes('LEVEL_NOT_SUPPORTED'),
+  );
   const output = await run(process.execPath, ['out/webpack.cjs'], { cwd: project });
   assert.equal(output, 'embedded b, in memory b\n');
 });
