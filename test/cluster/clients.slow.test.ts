@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { readFileSync, writeFileSync } from 'node:fs';
+import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
@@ -80,16 +80,14 @@ test('the command of the README for replicas waits for the other replicas', opti
 
 test('npm start runs a cluster, and stops it on SIGTERM', options, async (t) => {
   assert.ok(commands.includes('npm ci && npm start'));
-  const args = [
-    '--members=1',
-    `--base-port=${await freeBasePort()}`,
-    `--data-dir=${join(cluster.directory, 'dev')}`,
-  ];
+  const dataDir = join(cluster.directory, 'dev');
+  const args = ['--members=1', `--base-port=${await freeBasePort()}`, `--data-dir=${dataDir}`];
   // Without the script that builds the program before.
   const npm = ['npm', `--prefix=${root}`, 'start', '--ignore-scripts', '--'] as const;
   const started = new Running(args, {}, { program: [...npm] });
   t.after(() => started.signal('SIGTERM'));
   await started.said(/is the leader/);
+  assert.ok(existsSync(dataDir), 'the arguments have not reached the program');
   started.signal('SIGTERM');
   assert.equal(await started.ended, 0, started.stdout + started.stderr);
 });
