@@ -6,6 +6,7 @@ import {
   type ChannelStreamListener,
 } from '../../src/client/channel.js';
 import { aborted } from '../../src/client/errors.js';
+import { checkTxn } from '../../src/kv/checks.js';
 import type { Clock } from '../../src/lib/clock.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import {
@@ -26,6 +27,8 @@ import { EtcdError, Status } from '../../src/rpc/status.js';
 
 /** The server raises shorter TTLs. */
 const MIN_TTL_SECONDS = 2;
+/** The default of `--max-txn-ops`. */
+const MAX_TXN_OPS = 128;
 const EMPTY = Buffer.alloc(0);
 
 /**
@@ -92,7 +95,9 @@ export class FakeCluster {
   }
 
   txn(input: Input<TxnRequest>): TxnResponse {
-    const response = this.#txn(KVService.Txn.request.decode(KVService.Txn.request.encode(input)));
+    const request = KVService.Txn.request.decode(KVService.Txn.request.encode(input));
+    checkTxn(request, MAX_TXN_OPS);
+    const response = this.#txn(request);
     this.#commit();
     return { ...response, header: this.header };
   }

@@ -106,6 +106,17 @@ test('expect catches up on announced ticks that have passed within keepMs', asyn
   assert.deepEqual(ticks, [2, 4]);
 });
 
+test('expect catches up on a tick that two schedules have in common', async () => {
+  const { clock, join } = world();
+  const ticks: Date[] = [];
+  const job = join().coordinator.job('j', ({ tick }) => ticks.push(tick));
+  await job.expect([1, 2, 2].map(minute));
+  clock.jump(3 * MINUTE_MS);
+  await job.expect([]);
+  await settle();
+  assert.deepEqual(ticks, [1, 2].map(minute));
+});
+
 test('expect ends with few requests after a long outage, while others announce too', async () => {
   const { clock, cluster, join } = world();
   const { coordinator, channel } = join();

@@ -161,7 +161,9 @@ export class Job implements AsyncDisposable {
     const previous = kv?.value.toString() ?? '';
     // An older tick may be done, although its record has expired.
     const isDue = (tick: Date) => this.#ageOf(tick) >= 0 && this.#ageOf(tick) < this.#keepMs;
-    await this.#trigger(operation, previous.split(' ').map(dateOf).filter(isDue));
+    // A transaction cannot put a key twice.
+    const ticks = [...new Set(previous.split(' '))].map(dateOf);
+    await this.#trigger(operation, ticks.filter(isDue));
     // Usually another replica has announced the same.
     if (previous === announced) return;
     // An announcement that another replica has made meanwhile is at least as recent, and stays.
