@@ -54,6 +54,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
     cluster: clusterOf(member),
     leaderId: member.consensus.leaderId ?? 0n,
     firstRevision: isNew ? member.revision : 0,
+    revision: member.revision,
     incarnationId: member.incarnations.own.id,
     configuration: { outgoingVoters: [], ...member.consensus.configuration },
   };
@@ -206,11 +207,14 @@ export async function checkOnlyVoter(
  * For a member with a temporary directory that has had no leader since its start. Its files may be
  * left over from a cluster that has ended, and nobody looks after them (docs/decisions/0043).
  *
- * @returns the reason to set them aside, if only replicas of another cluster have a leader
+ * The other cluster may be the one that is left over, because its only voter leads at once. Without
+ * `dataDir`, the first revision of a cluster grows with the time, so the higher one is the newer.
+ *
+ * @returns the reason to set them aside, if its cluster has no leader, and a newer one has
  */
 function whyLeftOver(member: ReplicaMember, { answers }: Survey): MemberError | null {
   const led = answers.filter(hasCluster).filter(({ leaderId }) => leaderId !== 0n);
-  const [other] = led;
+  const other = led.find(({ revision }) => revision > member.revision);
   if (!other || led.some(({ cluster }) => isSameCluster(cluster, clusterOf(member)))) return null;
   return new MemberError(
     'MEMBER_REPLACED',

@@ -130,8 +130,8 @@ export class ReplicaLife<Running extends Stoppable> {
   }
 
   async #setAside(reason: MemberError, isEmpty = false): Promise<void> {
-    const { code } = reason;
-    this.parts.logger.warn({ code }, 'this member has ended, joining again as a new one');
+    const fields = { code: reason.code, reason: reason.message };
+    this.parts.logger.warn(fields, 'this member has ended, joining again as a new one');
     // Empty databases must not replace those that are kept.
     await this.parts.setAside?.(!isEmpty && !(reason instanceof AbandonedClusterError));
   }

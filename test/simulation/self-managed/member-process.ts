@@ -21,6 +21,8 @@ export class MemberProcess extends Machine {
   readonly condition: Condition;
   /** Its latest process was asked to stop. */
   isStopping = false;
+  /** It has stopped, and knows that the cluster does not need its data. */
+  hasLeft = false;
   /** It cannot start any more. */
   isDamaged = false;
   /** What its disk held before its last repair: the revision, and the entries after it. */

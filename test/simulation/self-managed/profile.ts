@@ -19,6 +19,8 @@ export interface Profile {
   readonly hasBackups?: boolean;
   /** The data directories end with their processes. */
   readonly isTemporary: boolean;
+  /** With `isTemporary`: they end only when their members have left, as without `dataDir`. */
+  readonly keepsFiles?: boolean;
   /** Probability that a replica has another address after a restart. */
   readonly addressChange: number;
   readonly discovery: DiscoveryFaults;

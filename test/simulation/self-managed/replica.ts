@@ -9,6 +9,7 @@ import {
 } from '../../../src/bootstrap/joining-member.js';
 import {
   admitReplica,
+  checkOnlyVoter,
   describeMember,
   runRediscovery,
 } from '../../../src/bootstrap/rediscovery.js';
@@ -174,7 +175,7 @@ export class Replica extends Machine {
     this.#endMember(mode);
     this.#volume.crash(mode);
     if (profile.discovery.needsProcess) addresses.unlist(this);
-    if (profile.isTemporary) this.loseData();
+    if (profile.isTemporary && (this.process?.hasLeft || !profile.keepsFiles)) this.loseData();
   }
 
   /** No member may run. */
@@ -242,6 +243,11 @@ export class Replica extends Machine {
     process.start();
     const clock = this.#clockOf(process);
     let checks: StaticMember | undefined;
+    const discoveryParts = {
+      peerURLs: [this.url],
+      leavesOnStop: profile.keepsFiles === true,
+      discovery: addresses.discovery(process, this),
+    };
     const member = await Member.start(this.#optionsOf(identity), {
       clock,
       random: this.#random.fork(`start ${process.boot} of ${process.name}`),
@@ -258,6 +264,7 @@ export class Replica extends Machine {
         options.mutate?.(starting);
         this.world.clusters.observe(process, starting);
         network.identify(process.id, process, starting.incarnations);
+        if (profile.keepsFiles) await checkOnlyVoter({ ...discoveryParts, member: starting });
       },
     }).catch(async (error: unknown) => {
       this.#endMember('kill');
@@ -269,12 +276,11 @@ export class Replica extends Machine {
     this.handler = this.#handlerOf(process, member);
     if (!profile.isStatic) {
       const parts = {
+        ...discoveryParts,
         member,
-        peerURLs: [this.url],
         voters: profile.voters,
         clock,
         logger: this.#logger,
-        discovery: addresses.discovery(process, this),
         onFound: (peers: readonly PeerAddress[]) => (process.found = peers),
       };
       void this.world.spawn(runRediscovery(parts));
@@ -285,6 +291,7 @@ export class Replica extends Machine {
       this.handler = null;
       network.attach(process.id, process, null);
       await member.stop();
+      process.hasLeft = member.hasLeft;
       this.#endMember('kill');
     };
     let stopping: Promise<void> | undefined;

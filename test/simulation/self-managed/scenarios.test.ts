@@ -23,3 +23,35 @@ test('a leader whose heartbeats arrive and whose entries are lost gives way', as
   await world.until('another leader', () => (world.leader ?? former) !== former, 20_000);
   assert.ok(await world.finish('a write', writeAndRead(world, world.leader as Replica)));
 });
+
+/** The last replica of one cluster has kept its files, and three others run a newer cluster. */
+async function startAfterAnEarlierCluster() {
+  const discovery = { ...calm.discovery, needsProcess: true };
+  const world = await startWorld({ isTemporary: true, keepsFiles: true, discovery });
+  const [last, ...leaving] = world.replicas as [Replica, ...Replica[]];
+  for (const replica of [...leaving, last]) await world.finish('a stop', replica.terminate());
+  const current = world.add(3);
+  await world.until('a new cluster', () => current.every(({ isReady }) => isReady));
+  return { world, last, current, clusterId: current[0]?.serving?.clusterId };
+}
+
+test('the files of an earlier cluster give way to a newer one', async () => {
+  const { world, last, clusterId } = await startAfterAnEarlierCluster();
+  assert.notEqual(last.process, null, 'it has kept no files');
+  last.launch();
+  await world.until('it has joined', () => last.isReady && last.serving?.clusterId === clusterId);
+});
+
+test('replicas that have crashed do not give way to the files of an earlier cluster', async () => {
+  const { world, last, current, clusterId } = await startAfterAnEarlierCluster();
+  for (const replica of current) replica.crash();
+  last.launch();
+  await world.until('the only voter leads', () => last.isReady);
+
+  for (const replica of current) {
+    replica.launch();
+    await world.pass(1_000);
+  }
+  await world.until('readiness', () => current.every(({ isReady }) => isReady));
+  for (const { serving } of current) assert.equal(serving?.clusterId, clusterId);
+});
