@@ -89,7 +89,7 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 }
 
 /** Orders the backups of one timeline, the oldest data first. Only 0.2.0 needs the time. */
-export function byData(a: BackupName, b: BackupName): number {
+function byData(a: BackupName, b: BackupName): number {
   return a.revision - b.revision || a.index - b.index || a.time - b.time;
 }
 
