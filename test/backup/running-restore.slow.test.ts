@@ -26,6 +26,7 @@ import {
 import type { Input } from '../../src/rpc/message.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
 import { startLeader, write } from '../member/support.js';
+import { until } from '../until.js';
 
 const ALL = { rangeEnd: '\0' };
 const PATIENT = { waitForReady: true, timeoutMs: 30_000 };
@@ -288,4 +289,20 @@ test('a cluster follows the timeline of the backup that it has restored', async 
   const former = member.timelineId;
   await restoreOwnBackup(member, { backupTimelineId: 0xabcn });
   assert.deepEqual(member.pastTimelines, [former, 0xabcn]);
+});
+
+test('an upload does not fill the disk', async (t) => {
+  const { member, disk } = await startLeader(t, { reserveBytes: 2 ** 26 });
+  const data = Buffer.alloc(PART_BYTES);
+  const send = (step: Step) =>
+    write(
+      member,
+      CommandKind.restore,
+      RestoreRequest.encode({ step, id: 1n, sizeBytes: 2 ** 50, data }),
+    );
+  await send(Step.BEGIN);
+  disk.freeBytes = 2 ** 25;
+  await until('the disk is almost full', () => member.maintenance.disk.isLow);
+  await assert.rejects(send(Step.UPLOAD), { code: 'KV_NO_SPACE' });
+  await send(Step.CANCEL);
 });

@@ -5,6 +5,7 @@ import type { KvError } from '../../kv/errors.js';
 import { hasPut } from '../../kv/txn.js';
 import { formatId } from '../../lib/ids.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
+import { RestoreRequest, RestoreRequest_Step as Step } from '../../rpc/generated/raftkv.status.js';
 import type { DiskSpaceStatus, Propose } from '../api.js';
 import type { MemberContext } from '../context.js';
 import type { DiskUsage } from './disk-usage.js';
@@ -55,7 +56,9 @@ export class NoSpaceAlarm {
     const fitsDisk =
       this.diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes ||
       !this.diskSpace.isNeeded;
-    if ((fitsDisk && this.#shortage(1, cost) === null) || !takesSpace(kind, request)) return null;
+    // A restore may be the way out of an exceeded quota, so only the disk limits its upload.
+    const fits = fitsDisk && (kind === CommandKind.restore || this.#shortage(1, cost) === null);
+    if (fits || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
     // A single write that does not fit is no reason for an alarm.
     this.#raiseAbove(CLEAR_BELOW);
@@ -159,5 +162,6 @@ export class NoSpaceAlarm {
 
 function takesSpace(kind: CommandKind, request: Uint8Array): boolean {
   if (kind === CommandKind.txn) return hasPut(TxnRequest.decode(request));
+  if (kind === CommandKind.restore) return RestoreRequest.decode(request).step === Step.UPLOAD;
   return kind === CommandKind.put || kind === CommandKind.leaseGrant;
 }
