@@ -34,7 +34,7 @@ export function memberSocket(dataDir: string): string {
 }
 
 /** Null unless the file exists and belongs to this user. Windows does not say whose it is. */
-function ownFile(path: string) {
+export function ownFile(path: string) {
   try {
     const found = lstatSync(path);
     return IS_WINDOWS || found.uid === process.geteuid?.() ? found : null;

@@ -5,12 +5,18 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
-import { mkdir, readdir, rename, rm } from 'node:fs/promises';
+import { mkdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { basename, dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { makePrivate, nodesDirectory } from './member-socket.js';
+import {
+  connectPrivately,
+  makePrivate,
+  memberSocket,
+  nodesDirectory,
+  ownFile,
+} from './member-socket.js';
 
 /** The same for processes that would run the same member. Short, for the paths of sockets. */
 export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
@@ -20,29 +26,53 @@ export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): stri
 }
 
 /**
- * The folder with all such directories of this user. It may not exist yet. If another user has
- * taken its name, it has a number, and keeps it when that name becomes free.
+ * The folder with all such directories of this user. It may not exist yet. If its name is taken by
+ * another user, or all users can write to it, it has a number, and keeps it when that name is free.
  */
 export function temporaryDirectories(): string {
-  const first = `raftkv-${process.geteuid?.() ?? 'user'}`;
-  const pathOf = (name: string) => join(tmpdir(), name);
-  if (makePrivate(pathOf(first))) return pathOf(first);
-  const taken = new Set(temporaryFiles());
-  const own = [...taken]
-    .filter((name) => new RegExp(`^${first}(\\.\\d+)?$`).test(name))
-    .sort()
-    .find((name) => makePrivate(pathOf(name)));
+  const first = firstFolder();
+  if (makePrivate(first)) return first;
+  const taken = existingFolders();
   let free = first;
-  for (let number = 1; taken.has(free); number++) free = `${first}.${number}`;
-  return pathOf(own ?? free);
+  for (let number = 1; taken.includes(free); number++) free = `${first}.${number}`;
+  return taken.find(makePrivate) ?? free;
 }
 
-function temporaryFiles(): string[] {
+function firstFolder(): string {
+  return join(tmpdir(), `raftkv-${process.geteuid?.() ?? 'user'}`);
+}
+
+/** The paths that `temporaryDirectories` can have returned. They may belong to other users. */
+function existingFolders(): string[] {
+  const form = new RegExp(`^${basename(firstFolder())}(\\.\\d+)?$`);
+  return pathsIn(tmpdir()).filter((path) => form.test(basename(path)));
+}
+
+function pathsIn(directory: string): string[] {
   try {
-    return readdirSync(tmpdir());
+    return readdirSync(directory)
+      .sort()
+      .map((name) => join(directory, name));
   } catch {
-    return []; // prepareTemporaryDirectory reports it
+    return []; // prepareTemporaryDirectory reports what matters
   }
+}
+
+/** The directories of this user that have files, and in which no member runs. */
+export async function unusedDirectories(): Promise<string[]> {
+  const unused: string[] = [];
+  for (const path of existingFolders().filter(ownFile).flatMap(pathsIn)) {
+    if (contentsOf(path).length === 0) continue;
+    const socket = await connectPrivately(memberSocket(path)).catch(() => null);
+    socket?.destroy();
+    if (socket === null) unused.push(path);
+  }
+  return unused;
+}
+
+/** Without the lock. */
+function contentsOf(dataDir: string): string[] {
+  return pathsIn(dataDir).filter((path) => path !== dirname(nodesDirectory(dataDir)));
 }
 
 /** @throws ConfigError if the directory above it is not private, or cannot be created */
@@ -59,10 +89,7 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
 
 /** The caller must have the lock of `nodesDirectory`, and may only release it afterwards. */
 export async function removeTemporaryDirectory(dataDir: string): Promise<void> {
-  for (const name of await readdir(dataDir)) {
-    const path = join(dataDir, name);
-    if (path !== dirname(nodesDirectory(dataDir))) await rm(path, { recursive: true });
-  }
+  for (const path of contentsOf(dataDir)) await rm(path, { recursive: true });
   // In one step, because another process may create the directory again at any time.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
   await rename(dataDir, removed).then(

@@ -1,6 +1,6 @@
 // Embedded replicas with the option cluster and without dataDir.
 import assert from 'node:assert/strict';
-import { chmodSync, existsSync, rmSync } from 'node:fs';
+import { chmodSync, existsSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { MemberConnection, type Notice } from '../../src/embed/member-connection.js';
@@ -21,6 +21,16 @@ beforeEach(() => void useNewTmpdir());
 afterEach(cleanUp);
 
 const directoryOf = (options: NodeOptions) => temporaryDirectory(nodeConfig(options).config);
+
+/** Starts and closes a node. Returns the directories of which it has warned. */
+async function unusedFilesAtStart(options: NodeOptions): Promise<string[]> {
+  const found: string[] = [];
+  const warn = ({ unused = [] }: { unused?: string[] }) => void found.push(...unused);
+  const logger = { ...silentLogger, warn, child: () => logger };
+  const node = await startNode({ ...options, logger });
+  await node.ready({ timeoutMs: 60_000 }).finally(() => node.close());
+  return found;
+}
 
 test('the workers of a machine share one member, whose files outlast them', async () => {
   const options = { cluster: { discover: await freeUrl(), voters: 1 } };
@@ -84,11 +94,25 @@ test('no member starts in a temporary directory that others can enter, also at a
   atEnd(() => guest.close());
 
   // As if the system had deleted the directory, and another user had created it again.
-  chmodSync(dirname(directoryOf(options)), 0o777);
+  const former = directoryOf(options);
+  chmodSync(dirname(former), 0o777);
   await host.kill();
   await until('the member has stopped', () => guest.status().isStopped);
   await assert.rejects(guest.ready({ timeoutMs: 60_000 }), /only this user can enter/);
-  await assert.rejects(startNode(options), { code: 'CONFIG_INVALID', message: /only this user/ });
+  await guest.close();
+
+  // A refusal would let any user prevent the start.
+  assert.deepEqual(await unusedFilesAtStart(options), [former]);
+  assert.notEqual(directoryOf(options), former);
+  assert.equal(statSync(dirname(directoryOf(options))).mode & 0o077, 0);
+});
+
+test('a replica that starts empty under a new name or address names the files of the old one', async () => {
+  const options = { name: 'old', cluster: { discover: await freeUrl(), voters: 1 } };
+  assert.deepEqual(await unusedFilesAtStart(options), []);
+  const renamed = { ...options, name: 'new' };
+  assert.deepEqual(await unusedFilesAtStart(renamed), [directoryOf(options)]);
+  assert.deepEqual(await unusedFilesAtStart(renamed), []);
 });
 
 test('replicas find each other with a function, join again after a removal, and leave', async () => {

@@ -21,7 +21,11 @@ import {
   nodesDirectory,
 } from '../member-socket.js';
 import { type MemberPlan, nodeConfig } from '../node-options.js';
-import { prepareTemporaryDirectory, removeTemporaryDirectory } from '../temporary-directory.js';
+import {
+  prepareTemporaryDirectory,
+  removeTemporaryDirectory,
+  unusedDirectories,
+} from '../temporary-directory.js';
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
@@ -102,6 +106,7 @@ async function runMember(
   { options, isTemporary, logger, signal }: HostParts,
 ): Promise<boolean> {
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
+  if (isTemporary) await warnOfUnusedFiles(config, logger);
   const failed = new AbortController();
   const discover = options.cluster?.discover;
   const server: Server | void = await startServer(config, logger, {
@@ -138,6 +143,16 @@ async function runMember(
   await nodes.drain();
   await server.stop();
   return server.member.hasLeft;
+}
+
+/** The path of a temporary directory depends on the options, and on what other users have done. */
+async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
+  const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
+  if (unused.length === 0 || (await hasData(dataDir))) return;
+  const remedy =
+    'They are those of another name or peer address, or all users can write to their folder. ' +
+    'To go on with their data, set dataDir to one of them. Otherwise delete them';
+  logger.warn({ dataDir, unused, remedy }, 'starting without data, although there are old files');
 }
 
 /** The application has chosen no directory, so its owner may not know that there are old files. */
