@@ -26,7 +26,7 @@ import {
 } from './kv.js';
 import { Lease } from './lease.js';
 import { NamespacedClient } from './namespaced-client.js';
-import { type AssignedItem, Assignment, type AssignOptions } from './recipes/assign.js';
+import { type AssignedItem, Assignment, type AssignOptions, itemHolder } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
 import {
@@ -36,7 +36,7 @@ import {
   type LeaderTerm,
   type LeadOptions,
 } from './recipes/election.js';
-import { Job, type JobOptions, type JobRun } from './recipes/job.js';
+import { Job, type JobOptions, type JobRun, tickKey } from './recipes/job.js';
 import {
   anyLockOf,
   type Lock,
@@ -428,7 +428,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Who holds the lock, leads the election, or runs the work of `once` with this name. For a
-   * semaphore, the oldest owner.
+   * semaphore, the oldest owner. `<name>/<tick>` is a run of a job, `<name>/<item>` an item of
+   * `assign`.
    *
    * @returns `undefined` if nobody does
    * @example
@@ -442,8 +443,15 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     checkOptions('holder', call, CALL);
     const context = this.#keys;
     return run(context, call, async (operation) => {
-      const owner = await lockHolder(context, operation, anyLockOf(name));
-      return owner ?? claimHolder(context, operation, name);
+      let holder = await lockHolder(context, operation, anyLockOf(name));
+      holder ??= await claimHolder(context, operation, name);
+      // Names and items can both contain slashes.
+      for (const { index } of name.matchAll(/\//g)) {
+        const [recipe, part] = [name.slice(0, index), name.slice(index + 1)];
+        holder ??= await itemHolder(context, operation, recipe, part);
+        holder ??= await claimHolder(context, operation, tickKey(recipe, part));
+      }
+      return holder;
     });
   }
 

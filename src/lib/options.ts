@@ -2,7 +2,7 @@
  * Checks the arguments of the public API. The compiler does not see callers in JavaScript, nor the
  * excess properties of an object in a variable, and an option that is ignored can do harm.
  */
-import { isUint8Array } from 'node:util/types';
+import { isDate, isUint8Array } from 'node:util/types';
 
 /** The values that an argument or an option accepts. */
 export interface Rule {
@@ -106,6 +106,7 @@ function describe(value: unknown): string {
       return `${value}n`;
     case 'object':
       if (value === null) return 'null';
+      if (isDate(value)) return isNaN(value.getTime()) ? 'an invalid Date' : 'a Date';
       return Array.isArray(value) ? 'an array' : 'an object';
     default:
       return String(value);

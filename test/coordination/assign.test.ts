@@ -114,8 +114,8 @@ test('an item has an owner as long as any replica lists it', async () => {
   await run(500);
   assert.deepEqual([[...one.owned].sort(), owners.size], [['a', 'b'], 2]);
   assert.deepEqual(
-    cluster.keys().filter((key) => key.includes('@items')),
-    ['a/@items/a', 'a/@items/b'],
+    cluster.keys().filter((key) => key.includes('@raftkv/assign/items')),
+    ['a/@raftkv/assign/items/a', 'a/@raftkv/assign/items/b'],
   );
 });
 
@@ -156,4 +156,38 @@ test('work that throws runs again after a pause, and work that returns does not'
   assert.deepEqual(events, ['x', 'y', 'x is down']);
   await clock.run(10_000);
   assert.deepEqual(events.slice(3), ['x']);
+});
+
+test('data do not disturb an item, and a key in its reserved place is reported', async () => {
+  const { clock, cluster, start } = replicas();
+  cluster.put('a/@items/x', 'data');
+  cluster.put('a/@raftkv/assign/items/y', 'data');
+  const errors: string[] = [];
+  const onError = (error: Error, item?: string) => errors.push(`${item} ${codeOf(error)}`);
+  const { owned } = start(['x', 'y'], { onError });
+  await clock.run(500);
+  assert.deepEqual([[...owned], errors], [['x'], ['y COORDINATION_BAD_VALUE']]);
+  cluster.delete('a/@raftkv/assign/items/y');
+  await clock.run(500);
+  assert.equal(owned.size, 2);
+});
+
+test('holder() names the owner of an item', async () => {
+  const { owners, start, run } = replicas();
+  const { coordinator } = start(['eu/x']);
+  await run(500);
+  const holder = await coordinator.holder('a/eu/x');
+  assert.deepEqual([holder?.pid, holder?.token], [1, owners.get('eu/x')?.token]);
+  assert.equal(await coordinator.holder('a/eu'), undefined);
+});
+
+test('items whose work ignores its signal cause one warning', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const { start, run } = replicas(() => 15_000);
+  start(itemsUpTo(10));
+  await run(500);
+  const { owned } = start(itemsUpTo(10));
+  await run(16_000);
+  assert.deepEqual([owned.size, warn.mock.callCount()], [5, 1]);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^item t\d of a still runs 10000 ms/);
 });

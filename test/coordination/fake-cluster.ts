@@ -77,8 +77,19 @@ export class FakeCluster {
     sortOrder,
     limit,
     maxCreateRevision,
+    revision,
   }: RangeRequest): RangeResponse {
     this.reads++;
+    // Only for one key, at a revision that has changed it.
+    if (revision > 0 && rangeEnd.length === 0) {
+      if (revision < this.compactRevision) {
+        throw new ChannelError(Status.OUT_OF_RANGE, EtcdError.compacted);
+      }
+      const kvs = this.#history.flatMap(({ kv }) =>
+        kv?.modRevision === revision && kv.key.toString() === key.toString() ? [kv] : [],
+      );
+      return { header: this.header, kvs, more: false, count: kvs.length };
+    }
     const isIn = inRange(key, rangeEnd);
     const found = [...this.#kvs]
       .filter(

@@ -32,13 +32,17 @@ test('clients get a lock in the order of their requests, with increasing tokens'
 });
 
 test('a leader keeps its election when it has proclaimed with another lease', async () => {
-  const { client, coordinator } = world().join();
+  const { cluster, join } = world();
+  const { client, coordinator } = join();
   const [first, second] = [0x694d77aa9e38260fn, 0x694d77aa9e382611n];
   for (const id of [first, second]) await client.leaseGrant(60, id);
   const key = `jobs/${first.toString(16)}`;
   await client.put(key, 'campaign', { lease: first });
   // As Go's ResumeElection does with a new session.
   await client.put(key, 'proclaim', { lease: second });
+  assert.equal(await coordinator.tryLock('jobs'), null);
+  for (const value of ['a', 'b']) await client.put('jobs/42', value, { lease: first });
+  cluster.compactRevision = cluster.revision;
   assert.equal(await coordinator.tryLock('jobs'), null);
 
   await client.del(key);

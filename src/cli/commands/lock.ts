@@ -105,7 +105,8 @@ export const lock = defineCommand({
 export const holder = defineCommand({
   usage: 'holder <name>',
   description:
-    'Shows who holds a lock, leads an election, or runs the work of `once`: ' +
+    'Shows who holds a lock, leads an election, runs the work of `once` or of `JOB/TICK`, ' +
+    'or owns `ASSIGNMENT/ITEM`: ' +
     'its host and process, since when, its fencing token and its lease. ' +
     'For clients of etcd, only token and lease are known. Fails if there is no holder.',
   examples: ['raftkv holder locks/nightly', 'raftkv holder main -w json'],

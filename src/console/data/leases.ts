@@ -161,7 +161,7 @@ function labelKeyOf(one: Registration): Bytes | undefined {
 
 /** Labels, and the keys of `assign`. */
 function isBookkeeping({ key, lease }: Registration): boolean {
-  return key.endsWith(`@${hexId(lease.id)}`) || /\/@(?:items|replicas)\//.test(key);
+  return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/assign/');
 }
 
 /** The claim of `once` is a key with a label, and its lease has no other keys. */
@@ -196,6 +196,11 @@ function parseLabel(value: Bytes): Label | null {
   }
 }
 
+/** The lock `x/read` and the read-write lock `x` have values that tell them apart. */
+function isValueOfLock(value: Bytes): boolean {
+  return value === '' || value.startsWith('@raftkv/');
+}
+
 function queuesOf(participants: readonly Participant[]): readonly LockQueue[] {
   const queues = new Map<string, LockQueue>();
   const oldestFirst = [...participants].sort(
@@ -206,7 +211,7 @@ function queuesOf(participants: readonly Participant[]): readonly LockQueue[] {
     const name = nameOf(attached);
     // A lock and a claim can have the same name.
     const id = isQueued(attached) ? `${name}/` : `${name}@`;
-    const queueKind = one.entry.value === '' ? 'lock' : 'election';
+    const queueKind = isValueOfLock(one.entry.value) ? 'lock' : 'election';
     const kind = isQueued(attached) ? queueKind : 'once';
     const queue = queues.get(id) ?? { kind, name, participants: [] };
     queues.set(id, { ...queue, participants: [...queue.participants, one] });

@@ -114,7 +114,7 @@ function Client({ kind, participant: { entry, lease, label } }: ClientProps) {
   const since = label?.since.toLocaleString() ?? `revision ${entry.createRevision}${seenFor}`;
   const client = label ? `Process ${label.pid} on ${label.host}` : `Client ${hexId(lease.id)}`;
   const leasePage = linkTo('leases', { lease: hexId(lease.id) });
-  const hasValue = kind !== 'once' && entry.value !== '';
+  const hasValue = kind === 'election' && entry.value !== '';
   const remaining = duration(lease.remainingSeconds);
   return (
     <span>

@@ -7,18 +7,28 @@ import { text } from '../codecs.js';
 import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
 import { badArgument, CoordinationError, leaseLost } from '../errors.js';
 import { DEFAULT_TTL_MS, Lease } from '../lease.js';
-import type { Entry } from '../types.js';
+import type { Entry, Holder } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import { labelOf, type Operations } from './holder.js';
+import { holderOf, isLabel, labelOf, type Operations, readIfPermitted } from './holder.js';
 import { LiveMap } from './mirror.js';
+import { requireUnreserved, reservedPrefix } from './own-keys.js';
 import { decodeList, encodeList, type Item, type Replica, shareOf, toItems } from './shares.js';
-import { type Claim, createClaim, retry, warnOfFailure, writeAll } from './work.js';
+import {
+  callBack,
+  type Claim,
+  createClaim,
+  retry,
+  type RunStoppable,
+  warningIfIgnored,
+  warnOfFailure,
+  writeAll,
+} from './work.js';
 
 /*
- * Each replica has one lease, with these keys:
+ * Each replica has one lease, with these keys below `<name>/@raftkv/assign/`:
  *
- *   <name>/@replicas/<lease id>   the items that the replica lists
- *   <name>/@items/<item>          the replica owns the item. The create revision is its token
+ *   replicas/<lease id>   the items that the replica lists
+ *   items/<item>          the replica owns the item. The create revision is its token
  *
  * Invariant: a replica creates the key of an item only if it does not exist, works only while it
  * has the key, and deletes it only after the work has ended. shares.ts decides which ones it wants.
@@ -42,7 +52,8 @@ export interface AssignOptions {
   readonly ttlMs?: number | undefined;
   /**
    * Called when the work of an item throws, and without an item when the cluster refuses a request.
-   * Both are repeated after a pause. Default: emits a process warning.
+   * Both are repeated after a pause. Also called when another program has written the key of an
+   * item. Default: emits a process warning.
    */
   readonly onError?: ((error: Error, item: string | undefined) => void) | undefined;
 }
@@ -96,6 +107,7 @@ export class Assignment implements AsyncDisposable {
     checkArgument('the name of assign', name, is.string);
     checkArgument('the work of assign', work, is.function);
     checkOptions('assign', options, ASSIGN);
+    requireUnreserved(context, name);
     context.signal.throwIfAborted();
     const warn = (error: Error, item: string | undefined): void =>
       warnOfFailure(item === undefined ? `assignment ${name}` : `item ${item} of ${name}`, error);
@@ -157,6 +169,21 @@ function checkedItems(items: Iterable<string>): Item[] {
   return toItems(names);
 }
 
+function itemKey(name: string, item: string): string {
+  return `${reservedPrefix(name, 'assign/')}items/${item}`;
+}
+
+/** The replica that owns an item. The value of its key is a label. */
+export async function itemHolder(
+  context: Context,
+  operation: Operation,
+  name: string,
+  item: string,
+): Promise<Holder | undefined> {
+  const kv = await readIfPermitted(context, operation, itemKey(name, item));
+  return kv === undefined || kv.lease === 0n ? undefined : holderOf(kv, kv);
+}
+
 /** An item whose key this replica has created. */
 interface Owned {
   readonly token: number;
@@ -176,6 +203,8 @@ class Session {
   /** An entry stays until `#keys` shows that its key is gone, so no released item starts again. */
   readonly #owned = new Map<string, Owned>();
   readonly #lists = new WeakMap<Entry<string>, Replica>();
+  readonly #checked = new WeakSet<Entry<string>>();
+  readonly #runWork: RunStoppable;
   readonly #changed = new Condition();
   #hasChanged = true;
   /** The items that this replica has published last. */
@@ -186,9 +215,11 @@ class Session {
     this.#settings = settings;
     this.#lease = lease;
     this.#listed = settings.items;
-    this.#replicaPrefix = `${settings.name}/@replicas/`;
-    this.#itemPrefix = `${settings.name}/@items/`;
-    this.#keys = new LiveMap(context, text, `${settings.name}/@`);
+    this.#runWork = warningIfIgnored(context);
+    const prefix = reservedPrefix(settings.name, 'assign/');
+    this.#replicaPrefix = `${prefix}replicas/`;
+    this.#itemPrefix = itemKey(settings.name, '');
+    this.#keys = new LiveMap(context, text, prefix);
     this.#keys.onChange(() => this.wake());
     context.closing.waitFor(settings, lease.signal);
   }
@@ -269,6 +300,7 @@ class Session {
     const { id, leaseId: lease } = this.#lease;
     const ownerOf = (item: string) => this.#keys.entry(this.#itemPrefix + item)?.lease;
     const { keep, take } = shareOf(id, this.#listed, this.#replicas(), ownerOf);
+    this.#reportForeignKeys();
     this.#forgetDeleted();
     await this.#startAndStop(new Set(keep));
 
@@ -294,7 +326,9 @@ class Session {
 
   /** The oldest first. */
   #replicas(): Replica[] {
-    const entries = this.#entries(this.#replicaPrefix).filter(({ lease }) => lease !== undefined);
+    const entries = this.#entries(this.#replicaPrefix).filter(
+      ({ key, lease }) => lease !== undefined && key === this.#replicaPrefix + lease,
+    );
     return entries
       .sort((a, b) => a.createRevision - b.createRevision)
       .map((entry) => {
@@ -303,6 +337,19 @@ class Session {
         this.#lists.set(entry, replica);
         return replica;
       });
+  }
+
+  /** Such a key may be somebody's data, so it is not replaced. */
+  #reportForeignKeys(): void {
+    for (const entry of this.#entries(this.#itemPrefix)) {
+      const { key, lease, value } = entry;
+      if (this.#checked.has(entry)) continue;
+      this.#checked.add(entry);
+      if (lease !== undefined && isLabel(value)) continue;
+      const message = `key ${key} was not written by assign, and blocks its item: delete it`;
+      const error = new CoordinationError('COORDINATION_BAD_VALUE', message);
+      callBack(() => this.#settings.onError(error, key.slice(this.#itemPrefix.length)));
+    }
   }
 
   /** Stops the work of keys that another client has deleted, and forgets those that are over. */
@@ -336,7 +383,7 @@ class Session {
 
   /** Work that returns keeps its item. */
   async #work(key: string, item: string, owned: Owned): Promise<void> {
-    const { work, onError, closed } = this.#settings;
+    const { name, work, onError, closed } = this.#settings;
     const { signal } = owned.stop;
     const assigned = Object.assign(createClaim(key, owned.token, this.#lease, signal), { item });
     // Either can have ended since the round began.
@@ -346,7 +393,8 @@ class Session {
       maxPauseMs: MAX_RETRY_PAUSE_MS,
       onError: (error: Error) => onError(error, item),
     };
-    await retry(this.#context, retries, async () => void (await work(assigned)));
+    const what = `item ${item} of ${name}`;
+    await retry(this.#context, retries, () => this.#runWork(what, signal, () => work(assigned)));
     await new Promise<void>((resolve) => onAbort(signal, resolve));
     owned.isStopped = true;
     this.wake();

@@ -10,7 +10,7 @@ import { isCreatedAt, prefixRange } from '../values.js';
 import { acquire, exclusiveLock, type Lock } from './lock.js';
 import { candidatesOf, isOwn, readOldest } from './own-keys.js';
 import { untilEvent } from './watch.js';
-import { isAbort } from './work.js';
+import { isAbort, warningIfIgnored } from './work.js';
 
 /** The options of {@link Coordinator.lead}. */
 export interface LeadOptions {
@@ -40,6 +40,7 @@ export async function lead(
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
+  const runWork = warningIfIgnored(context);
   while (!isCancelled()) {
     let lock: Lock;
     try {
@@ -50,7 +51,7 @@ export async function lead(
     }
     const term = new LeaderTerm(context, lock, options);
     try {
-      if (!term.signal.aborted) await work(term);
+      if (!term.signal.aborted) await runWork(`leader of ${name}`, term.signal, () => work(term));
       if (!lock.lease.signal.aborted) return;
     } catch (thrown) {
       const isExpected = isCancelled() && isAbort(thrown, term.signal);

@@ -68,16 +68,25 @@ export async function readHolder(
   context: Context,
   operation: Operation,
   name: string,
-  { createRevision, lease }: KeyValue,
+  owner: KeyValue,
 ): Promise<Holder> {
-  const label = await readIfPermitted(context, operation, labelKey(name, lease));
-  return { token: createRevision, lease: formatPaddedId(lease), ...(label && parseLabel(label)) };
+  const label = await readIfPermitted(context, operation, labelKey(name, owner.lease));
+  return holderOf(owner, label);
+}
+
+export function holderOf({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {
+  const labelled = label && parseLabel(label.value.toString());
+  return { token: createRevision, lease: formatPaddedId(lease), ...labelled };
+}
+
+export function isLabel(value: string): boolean {
+  return parseLabel(value).pid !== undefined;
 }
 
 /** Empty if another program has written the key. */
-function parseLabel({ value }: KeyValue): Pick<Holder, 'host' | 'pid' | 'since'> {
+function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   try {
-    const { host, pid, since } = JSON.parse(value.toString()) as Record<string, unknown>;
+    const { host, pid, since } = JSON.parse(value) as Record<string, unknown>;
     const date = dateOf(String(since));
     const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(date.getTime());
     return isValid ? { host, pid, since: date } : {};

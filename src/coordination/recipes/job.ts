@@ -10,15 +10,24 @@ import { CoordinationError } from '../errors.js';
 import type { Call } from '../types.js';
 import { LiveMap } from './mirror.js';
 import { DEFAULT_KEEP_MS, KEEP, runOnce } from './once.js';
-import { DONE } from './own-keys.js';
-import { callBack, type Claim, isAbort, retry, warnOfFailure, writeAll } from './work.js';
+import { DONE, requireUnreserved, reservedPrefix } from './own-keys.js';
+import {
+  callBack,
+  type Claim,
+  isAbort,
+  retry,
+  type RunStoppable,
+  warningIfIgnored,
+  warnOfFailure,
+  writeAll,
+} from './work.js';
 
 /*
- * A job is `once` with a memory. Its keys:
+ * A job is `once` with a memory. Its keys, below `<name>/@raftkv/job/`:
  *
- *   <name>/@pending/<tick>   the tick is not done. It has no lease, so it outlives every replica
- *   <name>/<tick>            the key of `once`. The pending key is deleted when it becomes `done`
- *   <name>/@expected         the ticks that the schedule will trigger next
+ *   pending/<tick>   the tick is not done. It has no lease, so it outlives every replica
+ *   ticks/<tick>     the key of `once`. The pending key is deleted when it becomes `done`
+ *   expected         the ticks that the schedule will trigger next
  *
  * Each replica follows the pending keys, and calls `once` for each.
  */
@@ -61,12 +70,17 @@ export interface JobRun extends Claim {
   readonly tick: Date;
 }
 
+export function tickKey(name: string, tick: string): string {
+  return `${reservedPrefix(name, 'job/')}ticks/${tick}`;
+}
+
 /** This replica's part in a job. It runs pending ticks until it is closed. */
 export class Job implements AsyncDisposable {
   readonly #context: Context;
   readonly #name: string;
   readonly #pendingPrefix: string;
   readonly #work: (run: JobRun) => unknown;
+  readonly #runWork: RunStoppable;
   readonly #keepMs: number;
   readonly #ttlMs: number | undefined;
   readonly #onError: NonNullable<JobOptions['onError']>;
@@ -85,10 +99,12 @@ export class Job implements AsyncDisposable {
     checkArgument('the name of job', name, is.string);
     checkArgument('the work of job', work, is.function);
     checkOptions('job', options, JOB);
+    requireUnreserved(context, name);
     context.signal.throwIfAborted();
     this.#context = context;
     this.#name = name;
-    this.#pendingPrefix = `${name}/@pending/`;
+    this.#pendingPrefix = `${reservedPrefix(name, 'job/')}pending/`;
+    this.#runWork = warningIfIgnored(context);
     this.#work = work;
     this.#keepMs = options.keepMs ?? DEFAULT_KEEP_MS;
     this.#ttlMs = options.ttlMs;
@@ -156,7 +172,7 @@ export class Job implements AsyncDisposable {
   /** Triggers before it replaces, so that a crash in between loses no tick. */
   async #announce(operation: Operation, announced: string): Promise<void> {
     const { client } = this.#context;
-    const key = `${this.#name}/@expected`;
+    const key = `${reservedPrefix(this.#name, 'job/')}expected`;
     const [kv] = (await client.get(key, {}, operation.request)).kvs;
     const previous = kv?.value.toString() ?? '';
     // An older tick may be done, although its record has expired.
@@ -181,7 +197,7 @@ export class Job implements AsyncDisposable {
       if (type === 'delete') {
         wanted.get(key)?.abort();
         wanted.delete(key);
-      } else if (!wanted.has(key) && TICK.accepts(tick)) {
+      } else if (!wanted.has(key) && TICK.accepts(tick) && key.endsWith(`/${tick.toISOString()}`)) {
         const over = new AbortController();
         wanted.set(key, over);
         const completing = this.#retry(over.signal, tick, () =>
@@ -207,7 +223,9 @@ export class Job implements AsyncDisposable {
     const work = async (claim: Claim): Promise<void> => {
       claim.signal.throwIfAborted();
       try {
-        await this.#work(Object.assign(claim, { tick: dateOf(tick.getTime()) }));
+        await this.#runWork(`tick ${tick.toISOString()} of ${this.#name}`, claim.signal, () =>
+          this.#work(Object.assign(claim, { tick: dateOf(tick.getTime()) })),
+        );
       } catch (thrown) {
         isFailed = !isAbort(thrown, claim.signal);
         throw thrown;
@@ -224,7 +242,7 @@ export class Job implements AsyncDisposable {
       const error = new CoordinationError('COORDINATION_TIMEOUT', message, { cause: thrown });
       callBack(() => this.#onError(error, tick));
     }
-    // A plain `once` with the same key leaves the pending key.
+    // The tick is given up, or was done already.
     await run(this.#context, { signal }, ({ repeatable }) =>
       this.#context.client.del(pendingKey, {}, repeatable),
     );
@@ -238,7 +256,7 @@ export class Job implements AsyncDisposable {
   }
 
   #recordKey(tick: Date): string {
-    return `${this.#name}/${tick.toISOString()}`;
+    return tickKey(this.#name, tick.toISOString());
   }
 
   #ageOf(tick: Date): number {

@@ -18,8 +18,12 @@ import {
 } from './lock-queue.js';
 import {
   candidatesOf,
+  endsLikeMode,
   isOwn,
   namesLease,
+  OF_PLAIN_LOCK,
+  OF_READ_WRITE_LOCK,
+  ownAmong,
   type OwnKeys,
   readOldest,
   scanOldest,
@@ -65,7 +69,7 @@ export interface Wanted {
   readonly name: string;
   /** The key of the client is `<queue>/<lease id>`. Default: `name`. */
   readonly queue?: string;
-  readonly value?: Bytes;
+  readonly value: Bytes;
   /** The client waits for the older ones of these keys ... */
   readonly blockers: OwnKeys;
   /** ... until fewer than this number remain. */
@@ -73,7 +77,8 @@ export interface Wanted {
 }
 
 export function exclusiveLock(name: string): Wanted {
-  return { kind: 'lock', name, blockers: candidatesOf(name), permits: 1 };
+  const value = endsLikeMode(name) ? OF_PLAIN_LOCK : '';
+  return { kind: 'lock', name, value, blockers: candidatesOf(name), permits: 1 };
 }
 
 /** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
@@ -266,7 +271,8 @@ export class ReadWriteLock {
 
   #acquire(mode: string, blockers: OwnKeys, options?: LockOptions): Promise<Lock> {
     const { context, name } = this;
-    const wanted = { ...exclusiveLock(name), queue: `${name}/${mode}`, blockers };
+    const queue = `${name}/${mode}`;
+    const wanted = { ...exclusiveLock(name), queue, value: OF_READ_WRITE_LOCK, blockers };
     return acquireOrExplain(context, wanted, options);
   }
 }
@@ -279,14 +285,16 @@ function readersAndWritersOf(name: string): OwnKeys {
   return { prefix: `${name}/`, matches };
 }
 
-function isReaderOrWriter(id: string, { lease }: KeyValue): boolean {
+function isReaderOrWriter(id: string, { lease, value }: KeyValue): boolean {
+  // Those of plain locks and of elections have other values.
+  if (value.length > 0 && value.toString() !== OF_READ_WRITE_LOCK) return false;
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
 
 /** The keys of all kinds of lock with this name, and of its election. */
 export function anyLockOf(name: string): OwnKeys {
-  const kinds = [candidatesOf(name), readersAndWritersOf(name)];
-  return { prefix: `${name}/`, matches: (...key) => kinds.some(({ matches }) => matches(...key)) };
+  const [plain, shared] = [candidatesOf(name), readersAndWritersOf(name)];
+  return { ...plain, matches: (...key) => plain.matches(...key) || shared.matches(...key) };
 }
 
 /** The client with the oldest of these keys. */
@@ -363,7 +371,7 @@ function joinQueue(
   wanted: Wanted,
   { leaseId }: Lease,
 ): Promise<QueuePosition> {
-  const { name, queue = name, value = '' } = wanted;
+  const { name, queue = name, value } = wanted;
   const store = queueStore(context, operation, wanted);
   return withLabel(putLabel(context, queue, leaseId), (label) =>
     enqueue(store, rulesOf(wanted), leaseId, value, label),
@@ -413,7 +421,9 @@ function queueStore(context: Context, operation: Operation, wanted: Wanted): Que
     isUpToDate: false, // requests may go to any member
     txn: (txn) => client.txn(txn, operation.repeatable),
     async blockers(found, createRevision) {
-      if (found.length < permits) return found.filter(isBlocker);
+      if (found.length < permits) {
+        return (await ownAmong(client, blockers, found, operation.request)).reverse();
+      }
       // With several permits, the release of any older key can make room.
       if (permits === 1 && found.every(isBlocker)) return found;
       // Older keys only disappear, so a later revision is as good as that of `found`.

@@ -1,5 +1,6 @@
 import { asError } from '../../lib/errors.js';
 import { emitProcessWarning } from '../../lib/logger.js';
+import { onAbort } from '../../lib/on-abort.js';
 import type { Context, Operation } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import type { Lease } from '../lease.js';
@@ -11,6 +12,8 @@ import type { Operations } from './holder.js';
 const FIRST_RETRY_PAUSE_MS = 1_000;
 /** Half of the operations that a transaction can have by default. Nested ones count too. */
 const WRITES_PER_TXN = 64;
+/** Work that runs so long after its signal has fired causes a warning. */
+const SLOW_STOP_MS = 10_000;
 
 /** The right to run work: that of {@link Coordinator.once}, of a tick, or of an item. */
 export interface Claim {
@@ -52,6 +55,40 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
   // Libraries wrap the reason in errors of their own.
   const { name, cause } = Object(thrown) as Partial<Error>;
   return name === 'AbortError' || cause === reason;
+}
+
+/** Runs work for which others wait after `signal` has fired. */
+export type RunStoppable = (
+  what: string,
+  signal: AbortSignal,
+  work: () => unknown,
+) => Promise<void>;
+
+/** Warns of work that ignores its signal. Of all work that is aborted together, it names one. */
+export function warningIfIgnored({ clock, deadlines }: Context): RunStoppable {
+  let quietUntil = -Infinity;
+  const warn = (what: string): void => {
+    if (clock.now() < quietUntil) return;
+    quietUntil = clock.now() + SLOW_STOP_MS;
+    emitProcessWarning(
+      `${what} still runs ${SLOW_STOP_MS} ms after its signal has fired, and close() or the next ` +
+        'owner waits for it: end the work when its signal fires',
+      'RAFTKV_WORK_NOT_STOPPED',
+    );
+  };
+  return async (what, signal, work) => {
+    const timer = { deadline: Infinity, onDeadline: () => warn(what) };
+    const removeListener = onAbort(signal, () => {
+      timer.deadline = clock.now() + SLOW_STOP_MS;
+      deadlines.add(timer);
+    });
+    try {
+      await work();
+    } finally {
+      removeListener();
+      deadlines.delete(timer);
+    }
+  };
 }
 
 export interface Retries {

@@ -65,6 +65,35 @@ export function nameContract(behaves: Behaves): void {
     await raw.leaseRevoke(lease);
   });
 
+  behaves('a moved leader blocks a lock, and data like it do not', async ({ join, raw, name }) => {
+    const coordinator = await join();
+    const registration = await coordinator.register(`${name}/694d7a3c1b2f0001`, 'first');
+    await registration.update('second');
+    await coordinator.withLock(name, () => 0, AT_ONCE);
+
+    const { ID: first } = await raw.leaseGrant(60, 0x2an);
+    const { ID: second } = await raw.leaseGrant(60);
+    for (const lease of [first, second]) await raw.put(`${name}/2a`, 'leader', { lease });
+    await raw.leaseRevoke(first);
+    await assert.rejects(coordinator.lock(name, AT_ONCE), LOCK_TIMEOUT);
+    await raw.leaseRevoke(second);
+  });
+
+  behaves('a read-write lock is not the locks read and write below it', async ({ join, name }) => {
+    const coordinator = await join();
+    const file = coordinator.readWriteLock(name);
+    const lockBoth = () =>
+      Promise.all(['read', 'write'].map((last) => coordinator.lock(`${name}/${last}`, AT_ONCE)));
+    for (const mode of ['read', 'write'] as const) {
+      const earlier = await lockBoth();
+      const held = await file[mode](AT_ONCE);
+      for (const lock of earlier) await lock.release();
+      const later = await lockBoth();
+      await assert.rejects(coordinator.lock(`${name}/${mode}`, AT_ONCE), LOCK_TIMEOUT);
+      for (const lock of [held, ...later]) await lock.release();
+    }
+  });
+
   behaves('other keys neither lead nor are items of a queue', async ({ join, raw, name }) => {
     const coordinator = await join();
     await raw.txn({ success: Array.from({ length: 20 }, (_, at) => opPut(`${name}/${at}`, 'x')) });

@@ -60,7 +60,7 @@ export function recipeContract(behaves: Behaves): void {
     await first.close();
     const later = await join();
     later.job(name, (run) => runs.push(run.tick.toISOString()));
-    const pending = () => later.keys(`${name}/@pending/`);
+    const pending = () => later.keys(`${name}/@raftkv/job/pending/`);
     await until('the tick is done', async () => (await pending()).length === 0);
     await first.trigger(tick);
     assert.deepEqual([runs, await pending()], [['begun', tick.toISOString()], []]);
