@@ -14,7 +14,12 @@ type Labels = Readonly<Record<string, string>>;
 
 interface Rendered {
   readonly kind: string;
-  readonly metadata: { readonly name: string; readonly namespace?: string; labels?: Labels };
+  readonly metadata: {
+    readonly name: string;
+    readonly namespace?: string;
+    readonly labels?: Labels;
+    readonly annotations?: Labels;
+  };
   readonly data?: object;
   readonly spec?: {
     readonly selector?: { readonly matchLabels?: Labels };
@@ -91,6 +96,18 @@ test('the updater has the image and the variables of the members', async () => {
   const { env, image, volumeMounts } = updater;
   const shared = env.filter(({ name }) => !name.startsWith('UPDATER_'));
   assert.deepEqual([image, shared, volumeMounts], [member.image, member.env, member.volumeMounts]);
+});
+
+test('an updater cannot act on another image or other options than it has checked', async () => {
+  const checksumOf = async (flags: string) => {
+    const [{ env }] = (await podOf('Deployment', flags)).spec.containers;
+    const own = env.find(({ name }) => name === 'UPDATER_CHECKSUM')?.value;
+    const { annotations } = (await objectOf('StatefulSet', flags)).metadata;
+    assert.equal(annotations?.['raftkv/checksum'], own);
+    return own;
+  };
+  const changes = ['', '--set image.tag=other', '--set options.log-level=debug'];
+  assert.equal(new Set(await Promise.all(changes.map(checksumOf))).size, changes.length);
 });
 
 test('extraEnv may contain templates, and replaces variables of the chart', async () => {

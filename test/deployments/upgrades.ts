@@ -174,6 +174,19 @@ test('without storage, an upgrade leaves the last copy of the data alone', async
   assert.match(await release.pod('raftkv-0').exec('raftkv', 'get', 'kept'), /yes/);
 });
 
+test('the updater also replaces the pods that kubectl scale has added', async (t) => {
+  const release = new Release(kubernetes, 'scaled');
+  await release.install('--set replicas=1,voters=1');
+  t.after(() => release.run('kubectl scale statefulset/raftkv --replicas=0'));
+  await release.settled(1, 1);
+  await release.run('kubectl scale statefulset/raftkv --replicas=2');
+  const added = await eventually(() => release.pod('raftkv-1'));
+  await release.run('kubectl rollout restart statefulset/raftkv');
+  await eventually(() => assert.match(release.updater.log, /forbidden|replacing raftkv-0/));
+  assert.ok(added.isTerminating, release.updater.log);
+  await release.settled(2, 1);
+});
+
 describe('twice within another chart', () => {
   const locks = new Release(kubernetes, 'umbrella', 'raftkv-locks');
   const config = new Release(kubernetes, 'umbrella', 'raftkv-appconfig');

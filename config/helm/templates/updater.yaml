@@ -63,9 +63,9 @@ rules:
     resources: [statefulsets]
     resourceNames: [{{ quote $name }}]
     verbs: [get]
-  {{- /* An empty list would mean all pods. */}}
+  {{- /* A role knows no patterns, and `kubectl scale` can add pods without changing it. */}}
   {{- $pods := list }}
-  {{- range until (max 1 .Values.replicas | int) }}
+  {{- range until (max 100 .Values.replicas | int) }}
   {{- $pods = append $pods (printf "%s-%d" $name .) }}
   {{- end }}
   - apiGroups: ['']
