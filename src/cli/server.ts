@@ -262,14 +262,16 @@ function limitYoungGeneration(): void {
   const { NODE_OPTIONS } = process.env;
   if (/semi[-_]space/.test([NODE_OPTIONS, ...process.execArgv].join(' '))) return;
   let wasLarge = false;
-  new PerformanceObserver(() => {
+  const adjust = (): void => {
     const isLarge = getHeapSpaceStatistics().some(
       ({ space_name: name, space_used_size: used, space_available_size: available }) =>
         name === 'new_space' && used + available > LARGE_SEMI_SPACE_BYTES,
     );
     if (isLarge !== wasLarge) setFlagsFromString(`--semi-space-growth-factor=${isLarge ? 1 : 2}`);
     wasLarge = isLarge;
-  }).observe({ type: 'gc' });
+  };
+  adjust();
+  new PerformanceObserver(adjust).observe({ type: 'gc' });
 }
 
 function exitCodeOf(error: Error): number {

@@ -179,7 +179,8 @@ test('a member limits its young generation, unless the size is given', options, 
   };
   const size = await sizeWith('plain', '');
   const isLimited = !process.versions.node.startsWith('20.');
-  assert.ok(isLimited ? size >= 6 && size <= 12 : size > 12, `${size} MiB`);
+  // The member reacts after a collection, which may be one too late. Node.js 24 would reach 64 MiB.
+  assert.ok(isLimited ? size >= 6 && size <= 24 : size > 12, `${size} MiB`);
   assert.ok((await sizeWith('own', '--max-semi-space-size=32')) > 16);
 });
 

@@ -274,14 +274,15 @@ suite('leases of a cluster', () => {
     // A lease that is unknown may be granted by the entries that are still to be applied.
     const granted = world.member(follower).leaseGrant(5, 77n);
     await world.do(granted);
-    // Until it has applied a revocation, the leader renews the lease.
+    // A follower has answered the revocation, so the leader must not renew the lease.
     await world.do(world.member(follower).leaseRevoke(id));
-    assert.equal(await world.keepAlive(follower, id), 5);
-    const renewed = world.member(follower).leaseKeepAlive(77n);
+    const renewals = Promise.all(
+      [77n, id].map((one) => world.member(follower).leaseKeepAlive(one)),
+    );
     await world.sim.pass(1_000);
     finish();
-    assert.equal((await world.do(renewed)).ttlSeconds, 5);
-    assert.equal(await world.keepAlive(follower, id), 0);
+    const ttls = (await world.do(renewals)).map(({ ttlSeconds }) => ttlSeconds);
+    assert.deepEqual(ttls, [5, 0]);
   });
 
   test('a renewal pending at a leader that steps down is answered by the next leader', async () => {

@@ -121,9 +121,7 @@ scenario(
   KUBERNETES,
   async (t) => {
     const peers = 'raftkv-peers.default.svc';
-    const chart = readFileSync(
-      new URL('../../config/helm/templates/_helpers.tpl', import.meta.url),
-    );
+    const chart = readFileSync(new URL('../../config/helm/templates/_pod.tpl', import.meta.url));
     const flags = [...String(chart).matchAll(/^(join|[\w-]+-urls): (.*)/gm)].map(
       ([, flag, value]) =>
         `--${flag}=${value}`.replace('{{ $scheme }}', 'http').replace('{{ $peers }}', peers),
