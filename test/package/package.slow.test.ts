@@ -2,6 +2,7 @@ import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import {
   cpSync,
+  existsSync,
   mkdirSync,
   mkdtempSync,
   readdirSync,
@@ -237,6 +238,18 @@ test('the package contains no unused files, and the licences of all that is bund
   for (const name of ['bcryptjs', 'jose', 'lru-cache', 'preact', 'sorted-btree', 'yaml']) {
     assert.match(licences, new RegExp(`^${name} \\d.*\\n\\n[^]{0,1500}copyright`, 'im'));
   }
+});
+
+test('the package contains each page that a message names', () => {
+  const installed = join(project, 'node_modules', 'raftkv');
+  const pages = readdirSync(join(installed, 'dist/program'))
+    .filter((name) => name.endsWith('.cjs'))
+    .flatMap((name) => readFileSync(join(installed, 'dist/program', name), 'utf8').split('\n'))
+    .filter((line) => !/^\s*(\/?\*|\/\/)/.test(line))
+    .flatMap((line) => line.match(/(?<![\w/])docs\/[\w/-]+\.md/g) ?? []);
+  assert.ok(pages.includes('docs/how-to/runbooks.md'));
+  const missing = pages.filter((page) => !existsSync(join(installed, page)));
+  assert.deepEqual(missing, []);
 });
 
 /** What files need on a disk with blocks of 4 KiB, without the packages in `folder`. */
