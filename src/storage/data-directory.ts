@@ -1,12 +1,13 @@
 import { readFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { RaftkvError } from '../lib/errors.js';
+import { asError, RaftkvError } from '../lib/errors.js';
+import { StorageError } from '../raft/errors.js';
 import { RAFT_DATABASES } from './disk.js';
 import { LogElsewhereError } from './errors.js';
-import { exists, nullIfMissing } from './files.js';
+import { errorCode, exists, nullIfMissing } from './files.js';
 import { type MemberMarker, readMemberMarker } from './member-store.js';
 
-/** Null when no member has started in the directory, or the directory cannot be read. */
+/** Null when no member has started in the directory. @throws StorageError if it cannot be read */
 export async function storedIdentity(path: string): Promise<MemberMarker | null> {
   try {
     const marker = await readMemberMarker({
@@ -15,13 +16,14 @@ export async function storedIdentity(path: string): Promise<MemberMarker | null>
     });
     return marker?.created ? marker : null;
   } catch (thrown) {
-    // The caller opens the directory next, and reports the error.
     if (thrown instanceof RaftkvError) throw thrown;
-    return null;
+    if (errorCode(thrown) === 'ENOTDIR') return null;
+    const text = `cannot read data directory ${path}: ${asError(thrown).message}`;
+    throw new StorageError(`${text}; check its disk and its owner`, { cause: thrown });
   }
 }
 
-/** Whether a member has already started in the directory. @throws NewerFormatError, DamageError */
+/** Whether a member has already started in the directory. @throws like storedIdentity */
 export async function hasData(path: string): Promise<boolean> {
   return (await storedIdentity(path)) !== null;
 }
