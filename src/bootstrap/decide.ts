@@ -117,8 +117,8 @@ function obstacleToBootstrap(known: Knowledge, policy: SelfManagedPolicy): strin
     return (
       `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
       'start them. If that cluster is lost for good, restart one replica with ' +
-      `--lost-cluster ${seenCluster} to allow a new one, which has no keys or users ` +
-      'unless it restores a backup'
+      `--lost-cluster ${seenCluster} (in startNode, lostCluster: '${seenCluster}') ` +
+      'to allow a new one, which has no keys or users unless it restores a backup'
     );
   }
   if (gaps.length > 0) {

@@ -86,7 +86,7 @@ function whyFailed(error: Error): string {
   if (reason === 'wrong version number') return 'the peer does not use TLS';
   if (reason?.endsWith('no application protocol')) return ANSWERS_IN_HTTP1;
   if (code === 'ECONNRESET') {
-    return 'the peer closed the connection during the handshake; it may not use TLS';
+    return 'the peer closed the connection during the handshake; it restarts, or does not use TLS';
   }
   return reason ?? error.message;
 }

@@ -263,6 +263,8 @@ export class Peer {
         unexpected = 0;
       } catch (thrown) {
         failures++;
+        // A peer that has answered runs. It closes its port once more when it becomes a member.
+        if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);
       }

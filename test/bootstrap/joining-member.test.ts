@@ -197,7 +197,10 @@ test('replicas that have seen a cluster bootstrap none until one is told that it
   replicas.lostClusters = ['8'];
   replicas.start('cde', 'abcde');
   await replicas.clock.run(3_000);
-  assert.match(replicas.reasonOf('a'), /has seen cluster 7, .* with --lost-cluster 7 /);
+  assert.match(
+    replicas.reasonOf('a'),
+    /has seen cluster 7, .* with --lost-cluster 7 .*lostCluster: '7'/,
+  );
   assert.equal(replicas.started, '');
   replicas.lostClusters = ['7'];
   replicas.start('f', 'abcdef');
