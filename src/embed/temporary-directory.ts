@@ -5,7 +5,7 @@
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
-import { mkdir, rename, rm } from 'node:fs/promises';
+import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
 import { basename, dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
@@ -62,7 +62,7 @@ function pathsIn(directory: string): string[] {
 export async function unusedDirectories(): Promise<string[]> {
   const unused: string[] = [];
   for (const path of existingFolders().filter(ownFile).flatMap(pathsIn)) {
-    if (contentsOf(path).length === 0) continue;
+    if (pathsIn(path).every((file) => file === lockOf(path))) continue;
     const socket = await connectPrivately(memberSocket(path)).catch(() => null);
     socket?.destroy();
     if (socket === null) unused.push(path);
@@ -70,9 +70,8 @@ export async function unusedDirectories(): Promise<string[]> {
   return unused;
 }
 
-/** Without the lock. */
-function contentsOf(dataDir: string): string[] {
-  return pathsIn(dataDir).filter((path) => path !== dirname(nodesDirectory(dataDir)));
+function lockOf(dataDir: string): string {
+  return dirname(nodesDirectory(dataDir));
 }
 
 /** @throws ConfigError if the directory above it is not private, or cannot be created */
@@ -87,9 +86,22 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
   );
 }
 
-/** The caller must have the lock of `nodesDirectory`, and may only release it afterwards. */
-export async function removeTemporaryDirectory(dataDir: string): Promise<void> {
-  for (const path of contentsOf(dataDir)) await rm(path, { recursive: true });
+/**
+ * The caller must have the lock of `nodesDirectory`, and may only release it afterwards.
+ * @param isKept selects files by their name. If there are any, the directory stays
+ * @returns their paths
+ */
+export async function removeTemporaryDirectory(
+  dataDir: string,
+  isKept: (name: string) => boolean,
+): Promise<string[]> {
+  const kept: string[] = [];
+  for (const name of await readdir(dataDir)) {
+    const path = join(dataDir, name);
+    if (isKept(name)) kept.push(path);
+    else if (path !== lockOf(dataDir)) await rm(path, { recursive: true });
+  }
+  if (kept.length > 0) return kept;
   // In one step, because another process may create the directory again at any time.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
   await rename(dataDir, removed).then(
@@ -97,4 +109,5 @@ export async function removeTemporaryDirectory(dataDir: string): Promise<void> {
     // Windows does not move a directory with an open file. Only the lock remains there.
     () => undefined,
   );
+  return [];
 }

@@ -12,6 +12,7 @@ import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { storedIdentity } from '../storage/data-directory.js';
 import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
+import { keepOtherCluster } from './data-directory.js';
 import { otherPeerUrls } from './identity.js';
 import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
 import { serveClients } from './serve-clients.js';
@@ -111,8 +112,9 @@ async function emptyDirectory(config: ServerConfig, logger: Logger, isKept: bool
   const writeFile = (name: string, content: Buffer) =>
     replaceFile(join(dataDir, name), (file) => file.writeFile(content));
   await recordSeenCluster({ writeFile }, former?.clusterId ?? 0n);
+  await keepOtherCluster(config);
   await setAside(config, true);
-  logger.info({ path: join(dataDir, SET_ASIDE) }, 'set the data aside');
+  logger.warn({ path: join(dataDir, SET_ASIDE) }, 'set the data aside');
 }
 
 async function startOnce(

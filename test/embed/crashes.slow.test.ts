@@ -1,12 +1,14 @@
 // What becomes of the files of replicas without dataDir.
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, readdirSync } from 'node:fs';
+import { join } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
 import { memberSocket } from '../../src/embed/member-socket.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
 import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
 import { type EmbeddedNode, type NodeOptions, startNode } from '../../src/index.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { hasData } from '../../src/storage/data-directory.js';
 import { until } from '../until.js';
 import { type Application, startApplications } from './applications.js';
 import { atEnd, cleanUp, freeUrl, useNewTmpdir } from './support.js';
@@ -89,6 +91,12 @@ test('old files give way to a cluster that was bootstrapped without them', async
   assert.equal(await read(await start(replicaAt(urls[1], urls, 1))), 'new');
   const former = await start(replicaAt(urls[0], urls, 1));
   assert.deepEqual([former.clusterId, await read(former)], [fresh.clusterId, 'new']);
+
+  // They may be the only copy, so they stay when the replica leaves.
+  await former.close();
+  const directory = temporaryDirectory(nodeConfig(replicaAt(urls[0], urls, 1)).config);
+  const [kept = '', ...others] = readdirSync(directory).filter((name) => name !== 'lock');
+  assert.deepEqual([await hasData(join(directory, kept)), others], [true, []]);
 });
 
 test('a replica that is stopped while it waits to join leaves no files', async () => {

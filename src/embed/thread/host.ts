@@ -9,7 +9,7 @@ import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
-import { checkBeforeStart } from '../../server/data-directory.js';
+import { checkBeforeStart, keepOtherCluster, OTHER_CLUSTER } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
 import { hasData } from '../../storage/data-directory.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
@@ -64,7 +64,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
       stopListening().finally(() => nodes.close()),
     );
     if (!isTemporary) return;
-    if (isDisposable) await removeTemporaryDirectory(config.dataDir);
+    if (isDisposable) await removeFiles(config, logger);
     else logger.info({ dataDir: config.dataDir }, 'keeping the files for the next start');
   } finally {
     await unlock();
@@ -145,10 +145,21 @@ async function runMember(
   return server.member.hasLeft;
 }
 
+async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> {
+  await keepOtherCluster(config);
+  const isKept = (name: string) => name.startsWith(OTHER_CLUSTER);
+  const paths = await removeTemporaryDirectory(config.dataDir, isKept);
+  if (paths.length === 0) return;
+  logger.warn(
+    { paths },
+    'keeping the data of an earlier cluster; delete them if nobody needs them',
+  );
+}
+
 /** The path of a temporary directory depends on the options, and on what other users have done. */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
-  if (unused.length === 0 || (await hasData(dataDir))) return;
+  if (unused.length === 0 || (await hasData(dataDir).catch(() => true))) return;
   const remedy =
     'They are those of another name or peer address, or all users can write to their folder. ' +
     'To go on with their data, set dataDir to one of them. Otherwise delete them';
