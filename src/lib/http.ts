@@ -51,8 +51,13 @@ export async function sendRequest(url: URL, request: HttpRequest): Promise<Incom
 
 function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex }) {
   const { request, agent } = url.protocol === 'https:' ? SECURE : PLAIN;
-  return request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
+  const sent = request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
+  // After an abort at the end of a response, Node.js emits an error on a socket that the request
+  // has already left. Without a listener, that ends the process.
+  return sent.on('socket', (socket) => socket.off('error', ignore).on('error', ignore));
 }
+
+function ignore(): void {}
 
 /** A proxy forwards a request in clear, and opens a tunnel for TLS (RFC 9110, 9.3.6). */
 async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'body' | 'proxy'>) {

@@ -102,6 +102,12 @@ test('a restore decrypts with any key of the file, and waits without the right o
   assert.equal(await restore(t, BUCKET, keyFile), BUCKET + OLD);
 });
 
+test('a download that has arrived completely can be rejected without a crash', async (t) => {
+  const { objects } = await fakeBucket(t);
+  objects.set(`${NEW}.age`, Buffer.from('age-encryption.org/v1'));
+  assert.match(await restore(t, BUCKET), /is encrypted; give its key/);
+});
+
 const withAge = { skip: spawnSync('age', ['--version']).status !== 0 && 'needs age' };
 
 test('the program age makes the key, and reads and writes the same files', withAge, async (t) => {
