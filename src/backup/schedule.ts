@@ -18,6 +18,8 @@ import { type BackupStore, type StoredFile, UnverifiedBackupError } from './stor
 /** The store is listed, and a failed backup is retried, after this time or a shorter interval. */
 const CHECK_MS = 60_000;
 const PUBLICATION_POLL_MS = 100;
+/** How soon a pause ends when the state of the member has changed. */
+const STATE_POLL_MS = 1_000;
 /** A member waits for a part of the interval, within these limits, for one whose turn it is. */
 const GRACE_PART = 0.2;
 const MIN_GRACE_MS = 5_000;
@@ -116,15 +118,19 @@ export class ScheduledBackups {
   }
 
   /** @param restoreFrom the option of this member */
-  status(restoreFrom: string | null): BackupStatus {
+  status(restoreFrom: string | null): Omit<BackupStatus, 'isEncrypted'> {
     const now = this.ports.clock.now();
     const secondsSince = (at: number) => Math.floor((now - at) / 1000);
-    const since = Math.max(this.#latest?.begunAt ?? -Infinity, this.#startedAt);
+    const latest = this.#latest?.timelineId === this.#timelineId ? this.#latest : undefined;
+    const ageMs = now - (this.#latest?.begunAt ?? this.#startedAt);
+    const maxAgeMs = 2 * (this.plan.intervalMs + 2 * this.#graceMs);
+    // A cluster that was stopped for long gets a moment for its first backup.
+    const isOverdue = ageMs > maxAgeMs && now - this.#startedAt > Math.min(CHECK_MS, maxAgeMs);
     return {
-      ageSeconds: this.#latest ? secondsSince(this.#latest.begunAt) : -1,
+      ageSeconds: latest ? secondsSince(latest.begunAt) : -1,
       error: this.#error?.text ?? '',
       errorAgeSeconds: secondsSince(this.#error?.at ?? now),
-      isFailing: this.#isFailing || now - since > 2 * (this.plan.intervalMs + 2 * this.#graceMs),
+      isFailing: this.#isFailing || isOverdue,
       warning: warningOf(restoreFrom, this.#rivals),
     };
   }
@@ -137,10 +143,26 @@ export class ScheduledBackups {
   async #run(): Promise<void> {
     const { signal } = this.#stopping;
     while (!signal.aborted) {
+      const state = this.#state();
       this.#running = this.#backUpIfDue();
       const waitMs = Math.min(await this.#running, CHECK_MS, this.plan.intervalMs);
-      await this.ports.clock.sleep(waitMs, signal);
+      await this.#pause(waitMs, state);
     }
+  }
+
+  /** What can make a backup due before its time. */
+  #state(): string {
+    return [this.#timelineId, this.member.isLeader, this.member.auth.view.isEnabled].join();
+  }
+
+  /** Ends early at a stop, and when the member no longer has this state. */
+  async #pause(waitMs: number, state: string): Promise<void> {
+    const { clock } = this.ports;
+    const { signal } = this.#stopping;
+    const end = clock.now() + waitMs;
+    do {
+      await clock.sleep(Math.min(end - clock.now(), STATE_POLL_MS), signal);
+    } while (clock.now() < end && !signal.aborted && this.#state() === state);
   }
 
   /** Returns the time until the next backup of this member may be due. Never rejects. */

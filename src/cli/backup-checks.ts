@@ -16,8 +16,19 @@ export interface BackupFinding extends Problem {
   readonly level: 'ok' | 'warning' | 'error';
 }
 
-/** Empty if no member has `--backup-dir`. */
+/** A restore that is under way, and the scheduled backups. */
 export function backupFindings(views: readonly MemberView[]): BackupFinding[] {
+  const restore: BackupFinding = {
+    level: 'error',
+    found: 'a backup is being restored, and writes are refused',
+    advice: 'if its command hangs, run `raftkv snapshot cancel-restore`',
+  };
+  const isRestoring = views.some(({ restoreId }) => restoreId);
+  return [...(isRestoring ? [restore] : []), ...scheduleFindings(views)];
+}
+
+/** Empty if no member has `--backup-dir`. */
+function scheduleFindings(views: readonly MemberView[]): BackupFinding[] {
   const summary = summarizeBackups(
     views.flatMap(({ member, backups }) =>
       backups ? { ...backups, name: shownName(member) } : [],

@@ -5,12 +5,18 @@ import type { BackupStore, ListedFile, StoredFile } from '../backup/stores/store
 import { backupLocation } from '../config/option.js';
 import { parseS3Url } from '../config/urls.js';
 import { commandError, ExitCode } from './failure.js';
-import { value } from './flags.js';
+import { parsed, value } from './flags.js';
 import { interruption } from './processes.js';
 
 /* What the snapshot commands share. The code for backups is loaded only when one of them runs. */
 
 export const keyFile = value('path to the key of encrypted backups, as age-keygen writes it');
+
+/** For commands that read a backup. Beside a member, they find its key. */
+export const keyFileOrVariable = parsed(
+  (text) => text || (process.env['RAFTKV_BACKUP_KEY_FILE'] ?? ''),
+  `${keyFile.describe}; default: RAFTKV_BACKUP_KEY_FILE`,
+);
 
 const NEVER = new AbortController().signal;
 

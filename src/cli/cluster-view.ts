@@ -34,7 +34,7 @@ export interface MemberView extends Details, Partial<Reports> {
 }
 
 /** See `MemberStatus` in proto/status.proto. */
-type Reports = Pick<MemberStatus, 'secondClusterUrl' | 'backups' | 'discoveryGaps'>;
+type Reports = Pick<MemberStatus, 'secondClusterUrl' | 'backups' | 'discoveryGaps' | 'restoreId'>;
 
 /** See `DescribedMember` in proto/status.proto. */
 type Details = Pick<
@@ -121,8 +121,8 @@ function viewOf(described: DescribedMember): MemberView {
     errors: leaderId === 0n ? [EtcdError.noLeader, ...errors] : errors,
   };
   const status = StatusResponse.decode(StatusResponse.encode(fields));
-  const { secondClusterUrl, backups, discoveryGaps } = described.status;
-  return { ...view, status, error: '', secondClusterUrl, backups, discoveryGaps };
+  const { secondClusterUrl, backups, discoveryGaps, restoreId } = described.status;
+  return { ...view, status, error: '', secondClusterUrl, backups, discoveryGaps, restoreId };
 }
 
 /** For each endpoint, the status of the member that answers there, or the error. */

@@ -100,8 +100,7 @@ export class RestoreTable {
 
   #begin({ id, sizeBytes, backupTimelineId }: RestoreRequest, grantIndex: number): void {
     if (this.upload !== undefined) {
-      const end = `if its command has ended, it times out in about ${RESTORE_TTL_SECONDS} s`;
-      throw restoreRefused(`another one is under way; ${end}`);
+      throw restoreRefused('another one is under way; `raftkv snapshot cancel-restore` ends it');
     }
     if (id <= 0n) throw restoreRefused('its id must be positive');
     const lease = { id, ttlSeconds: RESTORE_TTL_SECONDS, grantIndex, remainingSeconds: 0 };

@@ -179,6 +179,8 @@ export interface MemberApi {
    * or when the disk fails.
    */
   openBackup(): Promise<Backup>;
+  /** Rejects with KV_RESTORE_REFUSED if the uploaded backup is too large for a member. */
+  requireRestoreFits(id: bigint, call: RequestContext): Promise<void>;
 }
 
 /**

@@ -290,6 +290,19 @@ export class KeySpace {
     return this.#stream(view, backupChunks(view, recordBytes), backupExpired, unavailable);
   }
 
+  /** Lets `read` use the flushed data. Rejects as unavailable if they are replaced meanwhile. */
+  async withView<T>(read: (view: KvView) => Promise<T>): Promise<T> {
+    const store = this.#store;
+    const view = this.#view();
+    try {
+      return await read(view);
+    } catch (thrown) {
+      return this.#rethrow(store === this.#store ? thrown : unavailable());
+    } finally {
+      await view.close();
+    }
+  }
+
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot> {
     return SnapshotWriter.open(this.disk, this.#otherDatabase, (store) =>
       checkPosition(store, marker),
@@ -350,9 +363,16 @@ export class KeySpace {
     this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
       create: false,
     });
-    await completeRestore(this.#store, this.logger);
+    const restored = await completeRestore(this.#store, this.logger);
     const onDamage = (error: Error) => this.#report(error);
-    return KvStateMachine.open(this.#store, { onDamage, cacheBytes: this.cacheBytes });
+    const kv = await KvStateMachine.open(this.#store, { onDamage, cacheBytes: this.cacheBytes });
+    if (restored) {
+      const { liveKeys: keys, auth } = kv;
+      const content = { keys, users: auth.userNames().length, isAuthEnabled: auth.isEnabled };
+      const message = 'restored a backup, all changes after it are lost';
+      this.logger.warn({ ...restored, ...content }, message);
+    }
+    return kv;
   }
 
   #view(): KvView {

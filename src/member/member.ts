@@ -9,6 +9,7 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
+import { requireUploadFits } from './maintenance/restore-check.js';
 import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
@@ -320,6 +321,14 @@ export class Member implements MemberApi {
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
     return this.#parts.applier.openBackup();
+  }
+
+  async requireRestoreFits(id: bigint, call: RequestContext): Promise<void> {
+    const { context, applier, reporter } = this.#parts;
+    await this.linearizableRead(call);
+    const members = await reporter.describeMembers();
+    await applier.flush();
+    await this.#keySpace.withView((view) => requireUploadFits(context, view, id, members));
   }
 
   // Leases

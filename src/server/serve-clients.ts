@@ -57,7 +57,8 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     resources.add(close),
   );
   resources.add(() => backups?.stop());
-  backups?.start();
+  // A cluster that returns from an earlier backup would have no users.
+  void hasRoot.then(() => backups?.start());
   onAbort(failed, () => {
     services.health.setServing(false);
     disconnectClients().catch((error: unknown) =>
@@ -118,7 +119,8 @@ function scheduledBackups(
     logger,
     openStore: (signal) => openBackupStore(backups.directory, backupKeyFile, signal),
   });
-  member.reportBackups(() => schedule.status(restoreFrom));
+  const isEncrypted = backupKeyFile !== null;
+  member.reportBackups(() => ({ ...schedule.status(restoreFrom), isEncrypted }));
   return schedule;
 }
 

@@ -159,6 +159,8 @@ export class FakeMember implements MemberApi {
   backupChunks: readonly Buffer[] = [];
   closedBackups = 0;
 
+  async requireRestoreFits(): Promise<void> {}
+
   async openBackup(): Promise<Backup> {
     const chunks = [...this.backupChunks];
     return {

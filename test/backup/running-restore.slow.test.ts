@@ -18,6 +18,7 @@ import {
   AuthService,
   AuthUserAddRequest,
   MaintenanceService,
+  PutRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import {
   RestoreRequest,
@@ -217,6 +218,27 @@ test('a restore is completed whenever the leader, or all members, crash', async 
   });
 });
 
+for (const [limits, reason] of [
+  [{ quotaBytes: 100_000 }, /needs \d+ bytes of the quota, and .* has 100000 bytes/],
+  [{ maxMemoryBytes: 100_000 }, /needs \d+ bytes of memory for keys, and .* has 100000 bytes/],
+] as const) {
+  test(`the member refuses a backup above its ${Object.keys(limits).join()}`, async (t) => {
+    const { member: large } = await startLeader(t);
+    for (let key = 0; key < 20; key++) {
+      await write(large, CommandKind.put, PutRequest.encode({ key: String(key).padEnd(10_000) }));
+    }
+    const data = await backupOfMember(large);
+    const { member } = await startLeader(t, limits);
+    const former = member.timelineId;
+    const request = { id: 1n, sizeBytes: data.length, data };
+    for (const step of [Step.BEGIN, Step.UPLOAD]) {
+      await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
+    }
+    await assert.rejects(member.requireRestoreFits(1n, {}), reason);
+    assert.equal(member.timelineId, former);
+  });
+}
+
 test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
   const { member } = await startLeader(t, { tuning: { commandVersion: FIRST_COMMAND_VERSION } });
   await assert.rejects(write(member, CommandKind.restore, RestoreRequest.encode({ id: 1n })), {
@@ -224,14 +246,18 @@ test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
   });
 });
 
-/** Takes a backup of a single member, and restores it there. */
-async function restoreOwnBackup(member: Member, more: Input<RestoreRequest> = {}): Promise<void> {
+async function backupOfMember(member: Member): Promise<Buffer> {
   const backup = await member.openBackup();
   const chunks: Buffer[] = [];
   for (let chunk = await backup.nextChunk(); chunk; chunk = await backup.nextChunk()) {
     chunks.push(chunk);
   }
-  const data = Buffer.concat(chunks);
+  return Buffer.concat(chunks);
+}
+
+/** Takes a backup of a single member, and restores it there. */
+async function restoreOwnBackup(member: Member, more: Input<RestoreRequest> = {}): Promise<void> {
+  const data = await backupOfMember(member);
   const request = { id: 1n, sizeBytes: data.length, data, ...more };
   for (const step of [Step.BEGIN, Step.UPLOAD, Step.FINISH]) {
     await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
@@ -243,6 +269,13 @@ function createRoot(member: Member): Promise<void> {
   const hashPassword = async () => 'a hash';
   return createInitialRoot({ member, hashPassword, clock, logger: silentLogger });
 }
+
+test('the state machine keeps its data if the backup is invalid', async (t) => {
+  const { member } = await startLeader(t);
+  const invalid = { sizeBytes: 8192, data: Buffer.alloc(8192) };
+  await assert.rejects(restoreOwnBackup(member, invalid), /the backup is invalid; see the log/);
+  await write(member, CommandKind.put, PutRequest.encode({ key: 'a' }));
+});
 
 test('/livez succeeds while a member replaces its data', async (t) => {
   const events: string[] = [];

@@ -17,6 +17,7 @@ class Members {
   readonly written: string[] = [];
   leader = 'a';
   revision = 1;
+  timelineId = 9n;
   /** How far the wall clock of each member is ahead. */
   readonly clockErrors = new Map<string, number>();
   hasMajority = true;
@@ -28,13 +29,22 @@ class Members {
 
   start(
     name: string,
-    { files = this.shared, retention = 0, isBroken = false, isUnreadable = false } = {},
+    {
+      files = this.shared,
+      retention = 0,
+      isBroken = false,
+      isUnreadable = false,
+      hangs = false,
+    } = {},
   ) {
     const isLeader = () => this.leader === name;
     const hasCorruptAlarm = () => this.hasCorruptAlarm;
+    const timelineId = () => this.timelineId;
     const member: BackupMember = {
       clusterId: 7n,
-      timelineId: 9n,
+      get timelineId() {
+        return timelineId();
+      },
       pastTimelines: [],
       revision: 1,
       get isLeader() {
@@ -65,6 +75,7 @@ class Members {
       list: async () => [...files].map((file) => ({ name: file, modifiedTime: 0, sizeBytes: 1 })),
       write: async (file) => {
         if (isBroken) throw new Error('no permission');
+        if (hangs) await this.clock.sleep(5 * MINUTE_MS);
         files.add(file);
         this.written.push(`${name}@${Math.round(elapsedMs() / MINUTE_MS)}`);
         if (isUnreadable) throw new UnverifiedBackupError('it cannot be read back');
@@ -119,10 +130,36 @@ test('a cluster writes one backup in each interval, whoever leads or restarts', 
 test('writes another backup soon after authentication was enabled', async (t) => {
   const members = new Members(t);
   for (const name of 'ab') members.start(name);
-  await members.pass(2.5);
+  await members.pass(2.25);
   members.auth.isEnabled = true;
   await members.pass(15);
-  assert.deepEqual(members.written, ['a@0', 'a@3', 'a@13']);
+  assert.deepEqual(members.written, ['a@0', 'a@2', 'a@12']);
+});
+
+test('writes a backup at once after a restore, and no longer counts the earlier ones', async (t) => {
+  const members = new Members(t);
+  const a = members.start('a');
+  members.start('b');
+  await members.pass(2.25);
+  members.timelineId = 10n;
+  assert.equal(a.status(null).ageSeconds, -1);
+  await members.clock.run(1_000);
+  assert.deepEqual(members.written, ['a@0', 'a@2']);
+  await members.pass(15);
+  assert.deepEqual(members.written, ['a@0', 'a@2', 'a@12']);
+});
+
+test('a restart does not hide that the last good backup is too old', async (t) => {
+  const members = new Members(t);
+  members.shared.add(nameOf(-60, 1));
+  const a = members.start('a', { hangs: true });
+  await members.pass(0.5);
+  const isFailingAtFirst = a.status(null).isFailing;
+  await members.pass(1);
+  const isFailingLater = a.status(null).isFailing;
+  await members.pass(5);
+  assert.deepEqual([isFailingAtFirst, isFailingLater], [false, true]);
+  assert.equal(a.status(null).isFailing, false);
 });
 
 test('a follower steps in for a leader that cannot write', async (t) => {

@@ -18,6 +18,7 @@ export function restoreService(
   unixSeconds: () => number,
 ): ServiceTable {
   const propose = async (request: RestoreRequest, call: RequestContext) => {
+    if (request.step === Step.FINISH) await member.requireRestoreFits(request.id, call);
     const command = RestoreRequest.encode({ ...request, nowMs: 1000 * unixSeconds() });
     const { revision } = await promised<KvResult>((done) =>
       member.propose(CommandKind.restore, command, call, done),

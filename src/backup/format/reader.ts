@@ -201,6 +201,15 @@ export class EtcdBackup {
    * @param maxMemoryBytes above this, it stops counting, because it needs memory for the keys too
    */
   census(maxMemoryBytes: number): Census {
+    const steps = this.censusInSteps(maxMemoryBytes);
+    for (;;) {
+      const step = steps.next();
+      if (step.done) return step.value;
+    }
+  }
+
+  /** Like `census`, for a member that serves meanwhile. */
+  *censusInSteps(maxMemoryBytes: number): Generator<void, Census> {
     /** Of each key with its value. 0: it is deleted. */
     const sizes = new StringMap<number>();
     let keys = 0;
@@ -216,6 +225,7 @@ export class EtcdBackup {
         memoryBytes += former === undefined ? memoryOfKey(kv) : OLDER_CHANGE_BYTES;
       }
       if (memoryBytes > maxMemoryBytes) break;
+      yield;
     }
     const users = this.#count('authUsers');
     return { keys, users, isAuthEnabled: this.#isAuthEnabled(), dataBytes, memoryBytes };

@@ -16,31 +16,35 @@ import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/loa
 import { MAX_PAST_TIMELINES } from '../../kv/members.js';
 import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
-import { BLOCK_BYTES, blockKey, removalsOf } from '../../kv/restore.js';
+import { BLOCK_BYTES, blockKey, removalsOf, restoreRefused } from '../../kv/restore.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
+import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { Upload } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
 import { BboltFile, type ByteSource } from './bbolt.js';
-import { EtcdBackup, inBatches } from './reader.js';
+import { type Census, EtcdBackup, inBatches } from './reader.js';
 
 /**
  * If a restore is due, replaces the keys, leases, users and alarms in the store by those of the
  * uploaded backup. An invalid backup replaces nothing. Call it before the state machine is opened.
  *
  * The upload stays until the last write. So after a crash, the next call begins again.
+ *
+ * @returns fields for the log. Null if nothing was replaced
  */
-export async function completeRestore(store: KvStore, logger: Logger): Promise<void> {
+export async function completeRestore(store: KvStore, logger: Logger): Promise<object | null> {
   const { upload, ...rest } = await loadState(store);
-  if (upload === undefined || upload.finishedMs === 0) return;
+  if (upload === undefined || upload.finishedMs === 0) return null;
   const state = { ...rest, upload: undefined };
-  const open = () => new EtcdBackup(new BboltFile(sourceOf(store, upload)), upload.id);
+  const open = () => backupOf(store, upload);
   const problem = await problemOf(store, open);
   if (problem !== null) {
     const lease: KvWrite = { table: 'lease', key: encodeLeaseKey(upload.id), value: null };
     await store.write([lease, ...removalsOf(upload), stateWrite(state)]);
-    return logger.error({ reason: problem }, 'did not restore an invalid backup');
+    logger.error({ reason: problem }, 'did not restore an invalid backup');
+    return null;
   }
 
   logger.info({ sizeBytes: upload.sizeBytes }, 'replacing the data by those of a backup');
@@ -54,13 +58,63 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<v
   const restored = restoredState(state, backup, upload, logger);
   const auth = await mergedAuth(store, authWrites);
   await store.write([...auth, ...removalsOf(upload), stateWrite(restored)]);
-  const fields = {
+  return {
     timelineId: formatId(upload.id),
     backupRevision: backup.revision,
     formerRevision: state.revision,
     revision: restored.revision,
   };
-  logger.warn(fields, 'restored a backup, all changes after it are lost');
+}
+
+/**
+ * Counts the content of a complete upload in steps. See `EtcdBackup.census`.
+ * @throws KvError KV_RESTORE_REFUSED
+ */
+export function* censusOfUpload(
+  store: Pick<KvStore, 'get'>,
+  upload: Upload,
+  maxMemoryBytes: number,
+): Generator<void, Census> {
+  if (upload.receivedBytes < upload.sizeBytes) throw restoreRefused('the backup is incomplete');
+  try {
+    return yield* backupOf(store, upload).censusInSteps(maxMemoryBytes);
+  } catch (thrown) {
+    throw isInvalid(thrown) ? restoreRefused(`the backup is invalid: ${thrown.message}`) : thrown;
+  }
+}
+
+/**
+ * Why a backup does not fit into one of the members that answer. Null if it fits into all.
+ * @param sizeText shows a number of bytes
+ */
+export function shortageOf(
+  members: readonly DescribedMember[],
+  needs: Pick<Census, 'dataBytes' | 'memoryBytes'> & { readonly diskBytes: number },
+  sizeText: (bytes: number) => string,
+): string | null {
+  for (const { name, status } of members) {
+    if (status === undefined) continue;
+    const limits = [
+      ['the quota', needs.dataBytes, status.quotaBytes, 'raise --quota-backend-bytes'],
+      ['memory for keys', needs.memoryBytes, status.maxMemoryBytes, 'give it more memory'],
+      ['free disk space', needs.diskBytes, status.freeDiskBytes, 'make room on its disk'],
+    ] as const;
+    for (const [what, needed, limit, remedy] of limits) {
+      if (limit <= 0 || needed < limit) continue;
+      const lack = `needs ${sizeText(needed)} of ${what}, and ${name} has ${sizeText(limit)}`;
+      return `the backup ${lack}; ${remedy}`;
+    }
+  }
+  return null;
+}
+
+function backupOf(store: Pick<KvStore, 'get'>, upload: Upload): EtcdBackup {
+  return new EtcdBackup(new BboltFile(sourceOf(store, upload)), upload.id);
+}
+
+function isInvalid(thrown: unknown): thrown is Error {
+  const kinds = [SnapshotStreamError, MalformedMessageError, NewerFormatError];
+  return kinds.some((kind) => thrown instanceof kind);
 }
 
 /** Reads all records of the backup. Null if they are valid. */
@@ -71,9 +125,8 @@ async function problemOf(store: KvStore, open: () => EtcdBackup): Promise<string
     while (batches.next().done !== true) await store.write([]);
     return null;
   } catch (thrown) {
-    const kinds = [SnapshotStreamError, MalformedMessageError, NewerFormatError];
-    if (!kinds.some((kind) => thrown instanceof kind)) throw thrown;
-    return (thrown as Error).message;
+    if (!isInvalid(thrown)) throw thrown;
+    return thrown.message;
   }
 }
 
@@ -131,7 +184,7 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
   return [...writes.values()];
 }
 
-function sourceOf(store: KvStore, { sizeBytes }: Upload): ByteSource {
+function sourceOf(store: Pick<KvStore, 'get'>, { sizeBytes }: Upload): ByteSource {
   let last: { readonly block: number; readonly bytes: Buffer | undefined } | undefined;
   return {
     sizeBytes,

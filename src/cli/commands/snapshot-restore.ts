@@ -2,6 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
+import { shortageOf } from '../../backup/format/uploaded.js';
 import { parseBackupName, stampOf } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
@@ -19,13 +20,16 @@ import { commandError, explain } from '../failure.js';
 import { humanBytes } from '../print.js';
 import { interruption } from '../processes.js';
 import { withProgress } from '../progress.js';
-import { confirm, writeOut } from '../stdio.js';
+import { confirm, note, writeOut } from '../stdio.js';
 import { saveAt, saveToFile } from './snapshot-save.js';
 
 /** On each disk: the uploaded file, its records, and what LevelDB rewrites. */
 const COPIES = 3;
 /** A member that lags behind may send a state from before the writes were stopped. */
 const MAX_SAVES = 3;
+/** How long the command waits for the first scheduled backup of the new timeline. */
+const BACKUP_WAIT_MS = 20_000;
+const BACKUP_POLL_MS = 250;
 
 export interface RunningRestore extends BackupReading {
   readonly globals: Globals;
@@ -50,15 +54,26 @@ export async function restoreRunning(location: string, options: RunningRestore):
   const saveTo = options.saveTo || store.locationOf(saved);
   await withClient(options.globals, async (client) => {
     const { members } = await client.call(ClusterStatusService.Members, {}).catch(withAdvice);
+    const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
+    if (isEncrypted && options.keyPath === '' && options.saveTo === '') {
+      throw commandError(
+        `nothing was restored: the cluster encrypts its backups, but ${saveTo} would have the ` +
+          'present state without encryption; give --backup-key-file, or a safe place in --save-to',
+      );
+    }
+    const hasBackups = members.some(({ status }) => status?.backups);
     let hasBegun = false;
     const restore = async (path: string): Promise<void> => {
       const backup = await inspect(path, store.locationOf(file.name), options);
-      const shortage = members.map((member) => shortageOf(member, backup)).find(Boolean);
+      const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
+      const shortage = shortageOf(members, { ...backup, diskBytes }, humanBytes);
       if (shortage) throw commandError(`nothing was restored: ${shortage}`);
       await writeOut([await consequencesOf(client, members, backup, saveTo)]);
       if (!options.isConfirmed) await confirm('restore the backup', 'nothing was restored');
       hasBegun = true;
-      await execute(client, backup, { ...options, saveTo });
+      const signal = interruption();
+      const revision = await execute(client, backup, { ...options, saveTo }, signal);
+      if (hasBackups) await reportFirstBackup(client, revision, signal);
     };
     await withLocalFile(store, file, restore, () => hasBegun);
   });
@@ -79,23 +94,6 @@ async function inspect(path: string, location: string, reading: BackupReading): 
     backup.verify();
     return { ...backup.census(Infinity), location, path, sizeBytes, revision: backup.revision };
   });
-}
-
-/** Why the backup does not fit into a member. Null if it does, or the member does not answer. */
-function shortageOf({ name, status }: DescribedMember, backup: Backup): string | null {
-  if (status === undefined) return null;
-  const { quotaBytes, maxMemoryBytes, freeDiskBytes } = status;
-  const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
-  const shortage = (what: string, needed: number, limit: number, remedy: string) =>
-    limit <= 0 || needed < limit
-      ? null
-      : `the backup needs ${humanBytes(needed)} of ${what}, and ${name} has ` +
-        `${humanBytes(limit)}; ${remedy}`;
-  return (
-    shortage('the quota', backup.dataBytes, quotaBytes, 'raise --quota-backend-bytes') ??
-    shortage('memory for keys', backup.memoryBytes, maxMemoryBytes, 'give it more memory') ??
-    shortage('free disk space', diskBytes, freeDiskBytes, 'make room on its disk')
-  );
 }
 
 async function consequencesOf(
@@ -135,9 +133,14 @@ async function consequencesOf(
   return `${lines.join('\n')}\n\n`;
 }
 
-async function execute(client: Client, backup: Backup, options: RunningRestore): Promise<void> {
+/** Resolves as `restoreCluster` does. */
+async function execute(
+  client: Client,
+  backup: Backup,
+  options: RunningRestore,
+  signal: AbortSignal,
+): Promise<number | null> {
   const id = BigInt(randomInt(1, 2 ** 48));
-  const signal = interruption();
   const file = await open(backup.path);
   let outcome = 'nothing was restored';
   let saved = '';
@@ -164,11 +167,34 @@ async function execute(client: Client, backup: Backup, options: RunningRestore):
       `Restored ${backup.location} as timeline ${formatId(id)}${at}.\n`,
       `To undo it, restore ${saved}\n`,
     ]);
+    return revision;
   } catch (thrown) {
-    throw commandError(`${outcome}: ${reasonOf(thrown, options.globals)}`);
+    const reason = signal.aborted ? 'interrupted' : reasonOf(thrown, options.globals);
+    throw commandError(`${outcome}: ${reason}`);
   } finally {
     await file.close();
   }
+}
+
+/** Waits until the restored data are safe, or says that they are not. Never rejects. */
+async function reportFirstBackup(client: Client, revision: number | null, signal: AbortSignal) {
+  const clock = new SystemClock();
+  const end = clock.now() + BACKUP_WAIT_MS;
+  while (revision !== null && clock.now() < end && !signal.aborted) {
+    const answer = await client
+      .call(ClusterStatusService.Members, {}, { signal })
+      .catch(() => null);
+    const isBackedUp = answer?.members.some(
+      ({ status }) =>
+        status?.backups && status.revision >= revision && status.backups.ageSeconds >= 0,
+    );
+    if (isBackedUp) return note('The restored data have a scheduled backup.');
+    await clock.sleep(BACKUP_POLL_MS, signal);
+  }
+  note(
+    'warning: until `raftkv status` shows a good backup, a loss of all disks brings back the ' +
+      'data from before this restore',
+  );
 }
 
 async function savePresentState(id: bigint, options: RunningRestore, signal: AbortSignal) {
@@ -178,7 +204,9 @@ async function savePresentState(id: bigint, options: RunningRestore, signal: Abo
       await saveToFile(globals, file, signal);
       if (await withBackup(file, {}, (saved) => saved.hasLease(id))) return;
     }
-    throw commandError('the member lags behind; use another endpoint');
+    throw commandError(
+      'the restore was cancelled, or the member lags behind; try another endpoint',
+    );
   };
   return saveAt(saveTo, keyPath, signal, save).catch((thrown: unknown) => {
     const reason = reasonOf(thrown, globals);

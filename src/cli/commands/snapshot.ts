@@ -3,9 +3,21 @@ import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
-import { backupsOf, findBackup, keyFile, openLocation, withLocalFile } from '../backups.js';
+import {
+  ClusterStatusService,
+  RestoreRequest_Step as Step,
+  RestoreService,
+} from '../../rpc/generated/raftkv.status.js';
+import {
+  backupsOf,
+  findBackup,
+  keyFileOrVariable,
+  openLocation,
+  withLocalFile,
+} from '../backups.js';
 import { type Command, defineCommand } from '../command.js';
-import { badArguments } from '../failure.js';
+import { withClient } from '../connect.js';
+import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { humanBytes, jsonLine, printRows } from '../print.js';
 import { withProgress } from '../progress.js';
@@ -56,7 +68,7 @@ const status = defineCommand({
     'Verifies a snapshot file of raftkv or etcd. Prints its hash, its last revision, ' +
     'the number of its keys and its size. ' +
     'Of a folder or of s3://BUCKET/PREFIX/, it takes the newest backup.',
-  flags: { 'skip-hash-check': skipHashCheck, 'backup-key-file': keyFile },
+  flags: { 'skip-hash-check': skipHashCheck, 'backup-key-file': keyFileOrVariable },
   examples: [
     'raftkv snapshot status backup.db -w table',
     'raftkv snapshot status s3://my-bucket/raftkv/ --backup-key-file backup.key',
@@ -107,7 +119,7 @@ const restore = defineCommand({
   flags: {
     yes: toggle('do not ask'),
     'save-to': value('where to save the present state; default: beside the snapshot'),
-    'backup-key-file': keyFile,
+    'backup-key-file': keyFileOrVariable,
     'skip-hash-check': skipHashCheck,
     ...directoryFlags,
   },
@@ -175,4 +187,20 @@ const restore = defineCommand({
   },
 });
 
-export const snapshotCommands: readonly Command[] = [save, list, status, restore];
+const cancelRestore = defineCommand({
+  usage: 'snapshot cancel-restore',
+  description:
+    'Ends a restore into the running cluster whose command hangs, so that writes go on. ' +
+    'The data stay as they are, unless the last step of the restore comes first.',
+  examples: ['raftkv snapshot cancel-restore'],
+  run: ({ globals }) =>
+    withClient(globals, async (client) => {
+      const { members } = await client.call(ClusterStatusService.Members, {});
+      const ids = new Set(members.map(({ status }) => status?.restoreId ?? 0n).filter(Boolean));
+      if (ids.size === 0) throw commandError('no restore is under way');
+      for (const id of ids) await client.call(RestoreService.Restore, { step: Step.CANCEL, id });
+      await writeOut(['The restore has ended, and writes go on.\n']);
+    }),
+});
+
+export const snapshotCommands: readonly Command[] = [save, list, status, restore, cancelRestore];

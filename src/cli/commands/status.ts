@@ -54,6 +54,7 @@ function rowOf(view: MemberView, furthest: number) {
     version: status ? versionOf(status) : '',
     errors: status?.errors ?? [],
     backups: view.backups,
+    isRestoring: Boolean(view.restoreId),
     discoveryGaps: view.discoveryGaps ?? [],
   };
 }
@@ -75,7 +76,7 @@ export const status = defineCommand({
     'Shows the members of the cluster, how many failures it tolerates, ' +
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded or its backups fail, ' +
+    'Exit code 6 when the cluster is degraded, its backups fail or one is being restored, ' +
     '5 when it cannot commit or has an alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {

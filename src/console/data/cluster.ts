@@ -203,6 +203,7 @@ function statusOf(raw: RawStatus) {
       errorAgeSeconds: Number(raw.backups['error_age_seconds'] ?? 0),
       isFailing: Boolean(raw.backups['is_failing']),
       warning: raw.backups['warning'] ?? '',
+      isEncrypted: Boolean(raw.backups['is_encrypted']),
     },
     leaderChanges: (raw.leader_changes ?? []).map(
       ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({

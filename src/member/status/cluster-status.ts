@@ -152,6 +152,7 @@ export class StatusReporter {
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),
+      restoreId: kv().restoreId ?? 0n,
       voters: consensus.configuration.voters,
       outgoingVoters: consensus.configuration.outgoingVoters ?? [],
       health: undefined,

@@ -1,0 +1,28 @@
+import { censusOfUpload, shortageOf } from '../../backup/format/uploaded.js';
+import { loadState } from '../../kv/load.js';
+import { restoreRefused } from '../../kv/restore.js';
+import { MEMBER } from '../../lib/fair-queue.js';
+import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import type { KvView } from '../../storage/kv-store.js';
+import type { MemberContext } from '../context.js';
+
+/**
+ * Rejects with KV_RESTORE_REFUSED if the backup of a restore exceeds the quota or the memory of one
+ * of these members. It runs before the last step is proposed: after that, no member may refuse, and
+ * one whose heap is too small would abort at each start.
+ */
+export async function requireUploadFits(
+  { scheduler, maxMemoryBytes = Infinity }: MemberContext,
+  view: KvView,
+  id: bigint,
+  members: readonly DescribedMember[],
+): Promise<void> {
+  const { upload } = await loadState(view);
+  // The restore has ended. The state machine says how.
+  if (upload?.id !== id || upload.finishedMs > 0) return;
+  const steps = censusOfUpload(view, upload, maxMemoryBytes);
+  const census = await scheduler.finish('reads', MEMBER, steps);
+  // The disk was checked for each part of the upload.
+  const shortage = shortageOf(members, { ...census, diskBytes: 0 }, (bytes) => `${bytes} bytes`);
+  if (shortage !== null) throw restoreRefused(shortage);
+}
