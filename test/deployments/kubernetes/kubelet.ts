@@ -1,6 +1,7 @@
 // Stands in for the kubelets of all nodes, for as much of a pod as the chart uses.
 import assert from 'node:assert/strict';
 import { appendFileSync, readFileSync } from 'node:fs';
+import { constants } from 'node:os';
 import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { ApiServer } from '../../kubernetes/api-server.js';
@@ -211,7 +212,9 @@ export class PodWorker {
     const probing = this.#reportReadiness(container);
     const code = await container.exited;
     this.#container = null;
-    const hasFailed = code !== 0 && !this.#isKilled;
+    // A member that has only begun to start does not handle the signal yet.
+    const isStoppedEarly = this.#isTerminating && code === 128 + constants.signals.SIGTERM;
+    const hasFailed = code !== 0 && !this.#isKilled && !isStoppedEarly;
     if (hasFailed) {
       this.#machine.failures.push(
         `${metadata.name} exited with ${code}:\n${this.log.slice(-1000)}`,
