@@ -223,7 +223,9 @@ describe('real faults', () => {
       member.pause();
       await sleep(500);
       member.resume();
-      await sleep(100);
+      // On a busy machine, a fixed time would be too short for a scrape: the member would be down.
+      const scrape = fetch(`http://127.0.0.1:${member.clientPort}/metrics`);
+      await Promise.all([scrape.then((response) => response.text()), sleep(100)]);
     };
     await repeating(throttle, async () => {
       await fires('RaftkvEventLoopLate', new RegExp(`:${member.clientPort} `));
