@@ -9,7 +9,6 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import { requireUploadFits } from './maintenance/restore-check.js';
 import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
@@ -41,6 +40,7 @@ import {
 import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
+import { requireUploadFits } from './maintenance/restore-check.js';
 import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
 import {
   announceRepair,
