@@ -159,6 +159,7 @@ for (const [text, expected] of [
   ['a, b, c silent=5, d learner', '+d -c'],
   ['a, b, c stopping, d learner', '+d -c'],
   [`a ${LEAVING}, b silent=1, c`, '-b -a'],
+  [`a ${LEAVING}, b, c`, '-a -c'],
   ['a stopping, b stopping, c stopping, d learner, e learner, f learner', '+d -b +e -c +f -a'],
   ['a stopping, b, c silent=5, d learner, e learner', '+d -c +e -a'],
 ] as const) {

@@ -96,7 +96,8 @@ export function nextStep(
   return cheapest(movedVotes(members, wanted), (moved) => {
     const voters = members.filter((member) => member.isLearner === (member === moved));
     const distance = Math.max(1, Math.abs(voters.length - wanted.length));
-    return [distance, -toleranceOf([voters], isHealthy), !moved.isLearner, moved.isLeader];
+    const tolerance = toleranceOf([voters], isHealthy);
+    return [distance, -tolerance, !moved.isLearner, !isStopping(moved), moved.isLeader];
   });
 }
 
