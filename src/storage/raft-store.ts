@@ -429,12 +429,18 @@ export class RaftStoreOnDisk implements RaftStore {
 
   /** It is unknown what the disk contains now, so all later changes fail too. */
   #fail(group: readonly Pending[], cause: Error): void {
-    const failure =
-      cause instanceof StorageError
-        ? cause
-        : new StorageError(`the log cannot be saved: ${cause.message}`, { cause });
+    const failure = this.#failureOf(cause);
     this.#failure = failure;
     for (const pending of [...group, ...this.#queue.splice(0)]) pending.reject(failure);
+  }
+
+  #failureOf(cause: Error): Error {
+    if (cause instanceof StorageError) return cause;
+    // A write reads the entries that it moves or cuts.
+    if (cause instanceof CorruptRecordError) {
+      return new DamageError(this.disk.locationOf(this.name), cause.message);
+    }
+    return new StorageError(`the log cannot be saved: ${cause.message}`, { cause });
   }
 }
 

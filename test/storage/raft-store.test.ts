@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { readdirSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import { StorageError } from '../../src/raft/errors.js';
+import { CorruptRecordError, StorageError } from '../../src/raft/errors.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Disk } from '../../src/storage/disk.js';
 import { DamageError } from '../../src/storage/errors.js';
@@ -243,6 +243,19 @@ test('log.meta names the new database only when the log is copied to it', async 
   assert.equal(writes.callCount(), 0);
   await store.close();
   assert.deepEqual((await reloaded(disk)).entries, log(9, 1, 2));
+});
+
+test('damage that a compaction finds is reported as such, with the path and the remedy', async (t) => {
+  const disk = await temporaryDisk(t);
+  const store = await replacingStore(disk);
+  t.after(() => store.close());
+  t.mock.method(RaftChunks.prototype, 'moveTo', () => {
+    throw new CorruptRecordError('wrong checksum');
+  });
+  await assert.rejects(store.compact(marker(8, 1)), {
+    code: 'STORAGE_DAMAGE',
+    message: /raft: wrong checksum; see docs/,
+  });
 });
 
 test('the move reads a chunk only when the database takes it, which can be a later turn', async (t) => {
