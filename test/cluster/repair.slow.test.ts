@@ -3,7 +3,6 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
 import { raftkv } from '../cli/raftkv.js';
-import { until } from '../until.js';
 import { auth, methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import {
@@ -132,12 +131,9 @@ test(
     assert.equal((await commandAt(best, 'put latest yes --user=root:secret')).code, 0);
     for (const member of lost) await member.kill();
     // A leader would send the latest entry to the member that lags.
-    await until('there is no leader', async () => {
-      const { leader } = await callOnce(best.clientPort, methods.status, {});
-      return !leader;
-    });
+    await best.logs(/raftkv repair/);
     lagging.start();
-    for (const member of [lagging, best]) await member.logs(/raftkv repair/);
+    await lagging.logs(/raftkv repair/);
     await lagging.logs(/no leader, serving only status/);
 
     const refusals = await Promise.all([

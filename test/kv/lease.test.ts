@@ -12,7 +12,7 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseCheckpoints, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
-import { assertNoSlower, assertNoSlowerWithLongKeys, collidingIds } from '../lib/collisions.js';
+import { assertLongKeysDoNotCollide, assertNoSlower, collidingIds } from '../lib/collisions.js';
 import { contentHash } from './content-hash.js';
 import { Driver } from './support.js';
 
@@ -270,8 +270,8 @@ test('ids that collide in a Map take no more time than others, and keep their or
     },
   ));
 
-test('long keys of equal length take no more time than others to attach and to load', () =>
-  assertNoSlowerWithLongKeys(700, async (keys) => {
+test('long keys of equal length do not collide when they are attached and loaded', (t) =>
+  assertLongKeysDoNotCollide(t, async (keys) => {
     const driver = await Driver.start();
     grant(driver, 1n);
     for (const key of keys) put(driver, key, 1n);

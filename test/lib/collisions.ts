@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import type { TestContext } from 'node:test';
 
 /* Numbers that fall into one bucket of a Map of V8, found by inverting its hash functions. */
 
@@ -49,17 +50,20 @@ export function collidingIds(count: number): bigint[] {
   return ids;
 }
 
-/** V8 hashes strings of this length by their length alone. They differ only at their end. */
-const longKey = (place: number, length: number): string =>
-  Buffer.from(String(place).padStart(length, 'k')).toString();
-
-/** As `assertNoSlower`, for long keys of equal length, against others that are just too short. */
-export function assertNoSlowerWithLongKeys(
-  count: number,
+/**
+ * Asserts that `run` gives none of its long keys to a Map or a Set. They have equal lengths, and V8
+ * hashes such strings by their length alone, so each would be compared with all others.
+ */
+export async function assertLongKeysDoNotCollide(
+  t: TestContext,
   run: (keys: readonly string[]) => Promise<void> | void,
 ): Promise<void> {
-  const colliding = Array.from({ length: count }, (_, place) => longKey(place, 16_400));
-  return assertNoSlower(colliding, (place) => longKey(place, 16_300), run);
+  const keys = Array.from({ length: 10 }, (_, place) => String(place).padStart(16_400, 'k'));
+  const insertions = [t.mock.method(Map.prototype, 'set'), t.mock.method(Set.prototype, 'add')];
+  await run(keys);
+  const calls = insertions.flatMap(({ mock }): { arguments: unknown[] }[] => mock.calls);
+  assert.ok(calls.length >= keys.length);
+  assert.equal(calls.filter((call) => keys.includes(call.arguments[0] as string)).length, 0);
 }
 
 /** Asserts that `run` needs about as much CPU time for colliding numbers as for others. */

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { MEMBER } from '../../../src/lib/fair-queue.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
-import { assertNoSlower, assertNoSlowerWithLongKeys, collidingIds } from '../../lib/collisions.js';
+import { assertLongKeysDoNotCollide, assertNoSlower, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
 import { until } from '../../until.js';
 import { FRAGMENT_BYTES, PROGRESS_MS, watchedMember } from './watch-support.js';
@@ -471,8 +471,8 @@ test('watch ids that collide in a Map take no more time than others', () =>
     },
   ));
 
-test('watches of long keys of equal length take no more time than others', () =>
-  assertNoSlowerWithLongKeys(700, async (keys) => {
+test('watches of long keys of equal length do not collide', (t) =>
+  assertLongKeysDoNotCollide(t, async (keys) => {
     const { member, open } = await watchedMember();
     const { create, stream } = open();
     for (const key of keys) create({ key: Buffer.from(key) });
