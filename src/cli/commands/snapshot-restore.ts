@@ -12,7 +12,12 @@ import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
-import { ClusterStatusService, type DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import {
+  ClusterStatusService,
+  type DescribedMember,
+  RestoreRequest_Step as Step,
+  RestoreService,
+} from '../../rpc/generated/raftkv.status.js';
 import { findBackup, openLocation, withLocalFile } from '../backups.js';
 import type { Globals } from '../command.js';
 import { withClient } from '../connect.js';
@@ -79,6 +84,29 @@ export async function restoreRunning(location: string, options: RunningRestore):
   });
 }
 
+/** Ends the restore that is under way. Rejects if it has replaced the data first. */
+export async function cancelRunning(client: Client): Promise<void> {
+  const { members } = await client.call(ClusterStatusService.Members, {});
+  const ids = new Set(members.map(({ status }) => status?.restoreId ?? 0n).filter(Boolean));
+  if (ids.size === 0) throw commandError('no restore is under way');
+  for (const id of ids) {
+    await client.call(RestoreService.Restore, { step: Step.CANCEL, id });
+    try {
+      // A completed restore accepts and ignores each step. A cancelled one refuses it.
+      await client.call(RestoreService.Upload, { id });
+    } catch (thrown) {
+      if (isRefusal(thrown)) continue;
+      throw thrown;
+    }
+    throw commandError('too late: the backup was restored; to undo it, restore before-restore-*');
+  }
+  await writeOut(['The restore was cancelled, and writes go on.\n']);
+}
+
+function isRefusal(thrown: unknown): boolean {
+  return thrown instanceof ClientError && thrown.message.includes('the restore has failed');
+}
+
 /** The usual advice, to start a new cluster, would mislead here. */
 function withAdvice(thrown: unknown): never {
   if (!(thrown instanceof ClientError) || thrown.code !== 'CLIENT_UNREACHABLE') throw thrown;
@@ -142,7 +170,7 @@ async function execute(
 ): Promise<number | null> {
   const id = BigInt(randomInt(1, 2 ** 48));
   const file = await open(backup.path);
-  let outcome = 'nothing was restored';
+  let isFinishing = false;
   let saved = '';
   try {
     const revision = await withProgress('Restoring', (report) =>
@@ -157,7 +185,7 @@ async function execute(
           const part = await file.read(Buffer.allocUnsafe(PART_BYTES), 0, PART_BYTES, offset);
           return part.buffer.subarray(0, part.bytesRead);
         },
-        onFinishing: () => (outcome = 'the backup may have been restored, see `raftkv status`'),
+        onFinishing: () => (isFinishing = true),
         clock: new SystemClock(),
         signal,
       }),
@@ -169,6 +197,10 @@ async function execute(
     ]);
     return revision;
   } catch (thrown) {
+    const outcome =
+      isFinishing && !isRefusal(thrown)
+        ? 'the backup may have been restored, see `raftkv status`'
+        : 'nothing was restored';
     const reason = signal.aborted ? 'interrupted' : reasonOf(thrown, options.globals);
     throw commandError(`${outcome}: ${reason}`);
   } finally {

@@ -4,11 +4,6 @@ import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import {
-  ClusterStatusService,
-  RestoreRequest_Step as Step,
-  RestoreService,
-} from '../../rpc/generated/raftkv.status.js';
-import {
   backupsOf,
   findBackup,
   keyFileOrVariable,
@@ -17,7 +12,7 @@ import {
 } from '../backups.js';
 import { type Command, defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
-import { badArguments, commandError } from '../failure.js';
+import { badArguments } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
 import { humanBytes, jsonLine, printRows } from '../print.js';
 import { withProgress } from '../progress.js';
@@ -193,14 +188,10 @@ const cancelRestore = defineCommand({
     'Ends a restore into the running cluster whose command hangs, so that writes go on. ' +
     'The data stay as they are, unless the last step of the restore comes first.',
   examples: ['raftkv snapshot cancel-restore'],
-  run: ({ globals }) =>
-    withClient(globals, async (client) => {
-      const { members } = await client.call(ClusterStatusService.Members, {});
-      const ids = new Set(members.map(({ status }) => status?.restoreId ?? 0n).filter(Boolean));
-      if (ids.size === 0) throw commandError('no restore is under way');
-      for (const id of ids) await client.call(RestoreService.Restore, { step: Step.CANCEL, id });
-      await writeOut(['The restore has ended, and writes go on.\n']);
-    }),
+  async run({ globals }) {
+    const { cancelRunning } = await import('./snapshot-restore.js');
+    await withClient(globals, cancelRunning);
+  },
 });
 
 export const snapshotCommands: readonly Command[] = [save, list, status, restore, cancelRestore];

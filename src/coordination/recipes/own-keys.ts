@@ -30,9 +30,9 @@ const CONCURRENT_READS = 32;
 export const OF_READ_WRITE_LOCK = '@raftkv/read-write-lock';
 export const OF_PLAIN_LOCK = '@raftkv/lock';
 
-/** Without a slash, which can be the end of the namespace. */
+/** The slash can also be the end of the namespace. */
 export function endsLikeMode(name: string): boolean {
-  return /(read|write)$/.test(name);
+  return /(^|\/)(read|write)$/.test(name);
 }
 
 /** The prefix of one kind of keys of a job or an assignment. */
@@ -69,7 +69,7 @@ export function namesLease(suffix: string, lease: bigint): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
 }
 
-/** The own keys among `kvs`, the oldest first. Reads the history of those whose form leaves a doubt. */
+/** The own keys among `kvs`, the oldest first. Reads the history of those that leave a doubt. */
 export async function ownAmong(
   client: Client,
   keys: OwnKeys,

@@ -158,11 +158,12 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
 
 /** The path of a temporary directory depends on the options, and on what other users have done. */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
+  if (await hasData(dataDir).catch(() => true)) return;
   const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
-  if (unused.length === 0 || (await hasData(dataDir).catch(() => true))) return;
+  if (unused.length === 0) return;
   const remedy =
-    'They are those of another name or peer address, or all users can write to their folder. ' +
-    'To go on with their data, set dataDir to one of them. Otherwise delete them';
+    'If this replica had another name, peer address or folder, set dataDir to its old directory. ' +
+    'Keep those of other replicas that are down. set-aside-* has the data of an earlier cluster';
   logger.warn({ dataDir, unused, remedy }, 'starting without data, although there are old files');
 }
 
