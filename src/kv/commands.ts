@@ -167,13 +167,25 @@ export function publicationOf(payload: Buffer): Member | null {
   return requestOf(payload, CommandKind.publishMember, Member);
 }
 
-/** Whether `payload` revokes one of the leases. A restore, or a deletion of a user, may end any. */
+/**
+ * Whether `payload` revokes one of the leases. A restore, or a deletion of a user, may end any. An
+ * expiry does not count: the leader has proposed it, and renews no lease whose time is over.
+ */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (kindOf(payload) === CommandKind.restore) return true;
   const revocation = requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
   if (revocation) return ids.has(revocation.ID);
-  const change = requestOf(payload, CommandKind.auth, { decode: decodeAuthCommand });
-  return change?.operation === AuthOperation.userDelete;
+  return authOperationOf(payload) === AuthOperation.userDelete;
+}
+
+/** Whether `payload` changes users or roles, or enables or disables authentication. */
+export function changesAuth(payload: Buffer): boolean {
+  const operation = authOperationOf(payload);
+  return operation !== undefined && operation !== AuthOperation.authenticate;
+}
+
+function authOperationOf(payload: Buffer): AuthOperation | undefined {
+  return requestOf(payload, CommandKind.auth, { decode: decodeAuthCommand })?.operation;
 }
 
 function requestOf<T>(

@@ -55,10 +55,12 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
 
 /**
  * Whether all operations of a read-only transaction are serializable. Then any member can answer
- * from its own data.
+ * from its own data. Unlike in etcd, comparisons alone are linearizable: nothing in such a request
+ * says that old data will do.
  */
-export function isSerializableTxn(request: TxnRequest): boolean {
-  return request.success.every(isSerializable) && request.failure.every(isSerializable);
+export function isSerializableTxn({ compare, success, failure }: TxnRequest): boolean {
+  if (success.length + failure.length === 0) return compare.length === 0;
+  return success.every(isSerializable) && failure.every(isSerializable);
 }
 
 /** Whether either branch or a nested transaction contains a put. */

@@ -423,6 +423,11 @@ export interface AuthApi {
    * it.
    */
   readonly view: AuthView;
+  /**
+   * Whether this member leads, and has still to apply a change of users and roles that a follower
+   * may have answered. A linearizable read waits for it.
+   */
+  readonly isBehind: boolean;
   /** Checks the permissions of `caller`. Null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null;
   /**

@@ -1,21 +1,54 @@
 import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js';
 import type { Credentials } from '../kv/auth/permissions.js';
+import { changesAuth } from '../kv/commands.js';
 import type { Clock } from '../lib/clock.js';
 import type { AuthApi } from './api.js';
-import type { KvReader } from './context.js';
+import type { MemberContext } from './context.js';
 
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
-export function authOf(kv: () => KvReader, tokens: Tokens): AuthApi {
+export function authOf(context: MemberContext, tokens: Tokens): AuthApi {
+  const { kv } = context;
+  const changes = new UnappliedChanges(context);
   return {
     get view() {
       return kv().auth;
+    },
+    get isBehind() {
+      return changes.exist();
     },
     permissionsOf: (caller) => kv().permissionsOf(caller),
     userOfToken: (digest) => tokens.userOf(digest),
     onChanged: (listener) => tokens.listen(listener),
   };
+}
+
+/** Finds changes of users and roles in the log of a leader. Looks at each entry at most once. */
+class UnappliedChanges {
+  #term = 0;
+  #searchedIndex = 0;
+  #foundIndex = 0;
+
+  constructor(private readonly context: MemberContext) {}
+
+  exist(): boolean {
+    const { consensus, lastApplied } = this.context;
+    if (!consensus.isLeader) return false;
+    if (consensus.term !== this.#term) {
+      // Other leaders may have replaced the entries.
+      this.#term = consensus.term;
+      this.#searchedIndex = this.#foundIndex = 0;
+    }
+    const { log, readIndex } = consensus;
+    const applied = lastApplied();
+    const first = Math.max(log.firstIndex, applied + 1, this.#searchedIndex + 1);
+    for (let index = first; index <= readIndex; index++) {
+      if (changesAuth(log.at(index).payload)) this.#foundIndex = index;
+    }
+    this.#searchedIndex = readIndex;
+    return this.#foundIndex > applied;
+  }
 }
 
 /**

@@ -313,7 +313,7 @@ export function wire(
     maintenance,
     corruption,
     reporter,
-    auth: authOf(kv, tokens),
+    auth: authOf(context, tokens),
     peerHandler: { ...node.peerHandler, callPeer },
     hashKV,
     meters,

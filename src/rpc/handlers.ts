@@ -31,6 +31,8 @@ export interface Credentials {
    * roles the command is rejected. Null: the current revision when the request is proposed.
    */
   readonly revision: number | null;
+  /** Whether the token has lost its validity since. For tokens that carry no revision. */
+  readonly isRevoked?: () => boolean;
 }
 
 /** What a call may take of the memory and the time of a member. */

@@ -68,6 +68,7 @@ export class FakeMember implements MemberApi {
   readonly #authListeners = new Set<() => void>();
   readonly auth: AuthApi = {
     view: this.authStore,
+    isBehind: false,
     permissionsOf: (caller) => callerPermissions(this.authStore, caller, { find: () => undefined }),
     userOfToken: (digest) => this.tokens.get(digest) ?? null,
     onChanged: (listener) => {

@@ -224,8 +224,9 @@ describe('real faults', () => {
       await sleep(500);
       member.resume();
       // On a busy machine, a fixed time would be too short for a scrape: the member would be down.
-      const scrape = fetch(`http://127.0.0.1:${member.clientPort}/metrics`);
-      await Promise.all([scrape.then((response) => response.text()), sleep(100)]);
+      // Not `/metrics`, which reports each delay of the event loop only once.
+      const probe = fetch(`http://127.0.0.1:${member.clientPort}/livez`);
+      await Promise.all([probe.then((response) => response.text()), sleep(100)]);
     };
     await repeating(throttle, async () => {
       await fires('RaftkvEventLoopLate', new RegExp(`:${member.clientPort} `));

@@ -10,6 +10,7 @@ import {
 import { KvError } from '../../src/kv/errors.js';
 import { isReadOnlyTxn, isSerializableTxn } from '../../src/kv/txn.js';
 import {
+  Compare,
   DeleteRangeRequest,
   PutRequest,
   RangeRequest,
@@ -170,6 +171,7 @@ test('a transaction is read-only if it contains only ranges, and serializable if
   ];
   const success = [get('a', { serializable: true })];
   assert.deepEqual(judged({}), [true, true]);
+  assert.deepEqual(judged({ compare: [Compare.decode(Buffer.alloc(0))] }), [true, false]);
   assert.deepEqual(judged({ success: [get('a')] }), [true, false]);
   assert.deepEqual(judged({ success, failure: success }), [true, true]);
   assert.deepEqual(judged({ success, failure: [get('a')] }), [true, false]);

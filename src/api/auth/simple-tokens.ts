@@ -65,9 +65,10 @@ export class SimpleTokens implements TokenScheme {
 
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
     const digest = digestOf(token);
+    const isRevoked = (): boolean => this.member.auth.userOfToken(digest) === null;
     const find = (): Credentials | null => {
       const user = this.member.auth.userOfToken(digest);
-      return user === null ? null : { user, revision: null };
+      return user === null ? null : { user, revision: null, isRevoked };
     };
     const found = find();
     if (found) return found;

@@ -21,7 +21,7 @@ type Access = Method['access'];
 const OVERHEAD_BYTES = 1024;
 
 /**
- * Null: the call may begin. A promise only if the token cannot be verified at once, since every
+ * Null: the call may begin. A promise only if the decision has to wait, since every
  * call comes through here.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
@@ -29,7 +29,7 @@ type Decision = CallStatus | null | Promise<CallStatus | null>;
 /** Authenticates callers, and checks the option `access` of methods. */
 export class Authorizer {
   constructor(
-    private readonly member: Pick<MemberApi, 'auth'>,
+    private readonly member: Pick<MemberApi, 'auth' | 'linearizableRead'>,
     private readonly tokens: TokenScheme,
     /**
      * Whether the common name of a client's certificate authenticates calls without a token
@@ -40,16 +40,13 @@ export class Authorizer {
   ) {}
 
   /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
-  checkRequest(
-    { name, access }: Method,
-    call: CallContext & WaitingCall,
-    request: Buffer,
-  ): Decision {
+  checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
+    const { name, access } = method;
     // Clients may send their expired token when they log in again.
     if (name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
     const needed = request.length === 0 && access === 'KEYS' ? 'ANYBODY' : access;
-    return this.check(needed, call, call.caller, call);
+    return this.check(method, call, call.caller, call, needed);
   }
 
   /**
@@ -66,12 +63,30 @@ export class Authorizer {
       metadata: (key) => call.metadata(key),
       onCancel: (listener) => void (onCancel = listener),
     };
-    void this.check('ANYBODY', copy, undefined, copy);
+    void this.#decide('ANYBODY', copy, undefined, copy);
     return () => onCancel?.();
   }
 
   /** @param known the caller, if it is known from the start: inside the process */
   check(
+    method: Method,
+    call: CallContext,
+    known: Credentials | null | undefined,
+    waiting: WaitingCall,
+    access = method.access,
+  ): Decision {
+    // A member tells how it is doing even when it cannot apply entries.
+    const isDiagnostic = method.local && access !== 'ROOT';
+    if (isDiagnostic || !this.member.auth.isBehind) {
+      return this.#decide(access, call, known, waiting);
+    }
+    return this.member
+      .linearizableRead(call)
+      .then(() => this.#decide(access, call, known, waiting))
+      .catch((thrown: unknown) => statusOf(asError(thrown), this.logger));
+  }
+
+  #decide(
     access: Access,
     call: CallContext,
     known: Credentials | null | undefined,
@@ -139,13 +154,12 @@ export class AuthorizedMessages implements WaitingCall {
 
   /** Calls `deliver` if the caller is authorized, and ends the stream otherwise. */
   pass(bytes: number, deliver: () => void): void {
-    const { access, name } = this.method;
     const check = (): Decision =>
-      this.#isOver ? null : this.authorizer.check(access, this.call, this.#known, this);
+      this.#isOver ? null : this.authorizer.check(this.method, this.call, this.#known, this);
     const act = (refusal: CallStatus | null): void => {
       if (this.#isOver) return;
       // The watch service rejects each watch separately, and the stream stays open.
-      if (name === 'Watch') this.call.denial = refusal;
+      if (this.method.name === 'Watch') this.call.denial = refusal;
       else if (refusal) return this.#refuse(refusal);
       deliver();
     };

@@ -1,3 +1,4 @@
+import { oldAuthRevision } from '../../kv/errors.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import type { RangePart, SteppedRange } from '../../kv/range.js';
 import type { KvResult } from '../../kv/results.js';
@@ -205,8 +206,20 @@ export class Queries {
    * Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory, so
    * then `onEnd` is called early, with undefined.
    */
-  #confirm(call: RequestContext, now: number, onEnd: (error?: Error | null) => void): void {
-    this.barrier.pass(call.budget?.untilCancelled(onEnd) ?? onEnd, undefined, call, now);
+  #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
+    const isRevoked = call.caller?.isRevoked;
+    const end = isRevoked ? this.#unlessRevoked(isRevoked, onEnd) : onEnd;
+    this.barrier.pass(call.budget?.untilCancelled(end) ?? end, undefined, call, now);
+  }
+
+  /** The entries that a read has waited for may have revoked its token. */
+  #unlessRevoked(isRevoked: () => boolean, onEnd: OnConfirmed): OnConfirmed {
+    const before = this.context.kv().auth.revision;
+    return (error) => {
+      if (error !== null) return onEnd(error);
+      const { revision } = this.context.kv().auth;
+      onEnd(revision !== before && isRevoked() ? oldAuthRevision(before, revision) : null);
+    };
   }
 
   #begin(call: RequestContext, workClass: WorkClass, done: Done<KvResult>, open: OpenRead): void {
@@ -278,6 +291,7 @@ function fail(done: Done<never>, error: Error | undefined): void {
   done(error ?? errorOf('late'));
 }
 
+type OnConfirmed = (error?: Error | null) => void;
 type OpenRead = (kv: KvStateMachine) => SteppedRange;
 
 /** Hashes the key space with its history through `revision`, in steps; 0 means the current one. */

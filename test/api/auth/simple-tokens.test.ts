@@ -3,6 +3,7 @@ import { test } from 'node:test';
 import { SimpleTokens } from '../../../src/api/auth/simple-tokens.js';
 import { decodeAuthCommand } from '../../../src/kv/commands.js';
 import { oldAuthRevision } from '../../../src/kv/errors.js';
+import type { Credentials } from '../../../src/member/api.js';
 import { MemberError } from '../../../src/member/errors.js';
 import { Authenticate } from '../../../src/rpc/generated/raftkv.commands.js';
 import { FakeMember } from '../fake-member.js';
@@ -21,8 +22,9 @@ test('the log contains the digest of a token, by which every member finds its us
   const found = tokens.verify(token, CALL);
   // The member applies the entry before the read returns.
   member.tokens.set(digest, 'alice');
-  assert.deepEqual(await found, { user: 'alice', revision: null });
-  assert.deepEqual(tokens.verify(token, CALL), { user: 'alice', revision: null });
+  assert.equal((await found)?.user, 'alice');
+  const caller = tokens.verify(token, CALL) as Credentials;
+  assert.deepEqual([caller.user, caller.revision, caller.isRevoked?.()], ['alice', null, false]);
   assert.equal(await tokens.verify('other', CALL), null);
   assert.notEqual((await tokens.issue(ALICE, CALL)).token, token);
 });
