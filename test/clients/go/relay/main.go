@@ -8,6 +8,7 @@ import (
 	"fmt"
 	"log"
 	"net"
+	"runtime"
 	"strings"
 	"syscall"
 	"time"
@@ -17,6 +18,9 @@ const (
 	chunkBytes = 64 << 10
 	// Chunks on their way in one direction of a connection. Then the sender has to wait.
 	maxChunks = 1024
+	// A goroutine that sleeps in a system call keeps its processor for up to 20 ms. Without a free
+	// one, nobody reads from the other connections.
+	processors = 64
 )
 
 var roundTrip = flag.Duration("rtt", 0, "time that it adds to a round trip")
@@ -28,6 +32,7 @@ type chunk struct {
 
 func main() {
 	flag.Parse()
+	runtime.GOMAXPROCS(processors)
 	for _, pair := range flag.Args() {
 		from, to, _ := strings.Cut(pair, ":")
 		listener, err := net.Listen("tcp", "127.0.0.1:"+from)
