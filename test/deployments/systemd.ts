@@ -111,7 +111,7 @@ describe('the systemd unit', () => {
 
   test('backups and the audit log are written', async () => {
     // The leader writes the first one.
-    const check = 'raftkv snapshot status "$(ls /backups/*.db | head -1)"';
+    const check = 'for file in /backups/*.db; do raftkv snapshot status "$file"; done';
     await eventually(() => Promise.any(servers.map((machine) => machine.sh(check))));
     await eventually(async () => {
       const logs = await Promise.all(servers.map((machine) => machine.sh(`cat ${AUDIT_LOG}`)));

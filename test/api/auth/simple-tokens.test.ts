@@ -22,9 +22,11 @@ test('the log contains the digest of a token, by which every member finds its us
   const found = tokens.verify(token, CALL);
   // The member applies the entry before the read returns.
   member.tokens.set(digest, 'alice');
-  assert.equal((await found)?.user, 'alice');
-  const caller = tokens.verify(token, CALL) as Credentials;
-  assert.deepEqual([caller.user, caller.revision, caller.isRevoked?.()], ['alice', null, false]);
+  for (const caller of [await found, tokens.verify(token, CALL)]) {
+    const { isRevoked, ...credentials } = caller as Credentials;
+    assert.deepEqual(credentials, { user: 'alice', revision: null });
+    assert.equal(isRevoked?.(), false);
+  }
   assert.equal(await tokens.verify('other', CALL), null);
   assert.notEqual((await tokens.issue(ALICE, CALL)).token, token);
 });
