@@ -4,7 +4,8 @@ import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import type { WaitingCall } from '../auth/login-queue.js';
+import { LoginQueue, type WaitingCall } from '../auth/login-queue.js';
+import { SharedReads } from '../auth/shared-reads.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
 import { INVALID_AUTH_TOKEN, statusOf } from '../errors.js';
 
@@ -21,13 +22,17 @@ type Access = Method['access'];
 const OVERHEAD_BYTES = 1024;
 
 /**
- * Null: the call may begin. A promise only if the decision has to wait, since every
- * call comes through here.
+ * Null: the call may begin. A promise only if the decision has to wait, since every call comes
+ * through here.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 
 /** Authenticates callers, and checks the option `access` of methods. */
 export class Authorizer {
+  /** The calls that wait until this member has applied a change of users or roles. */
+  readonly #waiting = new LoginQueue();
+  readonly #reads: SharedReads;
+
   constructor(
     private readonly member: Pick<MemberApi, 'auth' | 'linearizableRead'>,
     private readonly tokens: TokenScheme,
@@ -37,7 +42,9 @@ export class Authorizer {
      */
     private readonly usesCertificates: boolean,
     private readonly logger: Logger,
-  ) {}
+  ) {
+    this.#reads = new SharedReads(member);
+  }
 
   /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
   checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
@@ -80,8 +87,8 @@ export class Authorizer {
     if (isDiagnostic || !this.member.auth.isBehind) {
       return this.#decide(access, call, known, waiting);
     }
-    return this.member
-      .linearizableRead(call)
+    return this.#waiting
+      .run(waiting, this.#reads.fromNow())
       .then(() => this.#decide(access, call, known, waiting))
       .catch((thrown: unknown) => statusOf(asError(thrown), this.logger));
   }

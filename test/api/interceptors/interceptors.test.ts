@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TRUSTED } from '../../../src/kv/auth/permissions.js';
+import { MemberError } from '../../../src/member/errors.js';
 import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { CallContext, StreamHandler, UnaryHandler } from '../../../src/rpc/handlers.js';
 import { MEMBER_BUDGET } from '../../../src/rpc/handlers.js';
@@ -107,6 +108,24 @@ test('a call that is cancelled while its token is verified does not reach its ha
   context.cancel();
   await new Promise(setImmediate);
   await new Promise(setImmediate);
+});
+
+test('calls wait while the member has to apply a change of users, and share their reads', async (t) => {
+  const { member, call, outcome } = calling();
+  Object.assign(member.auth, { isBehind: true });
+  const { mock } = t.mock.method(member, 'linearizableRead');
+  const waiting = ['root', 'alice', 'bob', 'root'].map((user) => outcome(PUT, withToken(user)));
+  assert.deepEqual(await Promise.all(waiting), ['ok root', 'ok alice', 'ok bob', 'ok root']);
+  assert.equal(mock.callCount(), 2);
+
+  // A handler that begins late would never hear of the cancellation, and could keep a lock.
+  const contexts = [withToken('root'), withToken('root')];
+  const cancelled = contexts.map((context) => call(PUT, context));
+  for (const context of contexts) context.cancel();
+  for (const status of await Promise.all(cancelled)) assert.equal(status?.code, Status.CANCELLED);
+
+  member.readOutcome = new MemberError('MEMBER_TIMEOUT', 'no majority answers');
+  assert.equal(await outcome(PUT, withToken('root')), 'request timed out');
 });
 
 test('authorizes each message of a stream, and keeps their order', async () => {
