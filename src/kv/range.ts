@@ -19,11 +19,8 @@ const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
 /** A key is found in the index, and then read. */
 const READS_PER_KEY = 2;
 
-/**
- * The bytes of one step. Other requests wait for it, a few milliseconds. Steps of 64 KiB do not
- * make them faster under a steady load, and a list then takes a third longer.
- */
-const READ_STEP_BYTES = 512 * 1024;
+/** The bytes of one step. It takes less than a millisecond, for which other requests wait. */
+const READ_STEP_BYTES = 64 * 1024;
 
 /** A large range encodes the keys that it has collected when they reach one of these limits. */
 const ENCODE_AFTER_BYTES = 2 * 1024 * 1024;
