@@ -10,13 +10,7 @@ import { measureLocks } from './locks.js';
 import { drawPicture, nameApart, PICTURED_LOADS, PICTURED_RTT_MS } from './picture.js';
 import { coreTimes } from './process-usage.js';
 import { renderResults, resultsAsJson } from './report.js';
-import {
-  type Contestant,
-  type Measurement,
-  type RoundResult,
-  runRound,
-  type Timing,
-} from './round.js';
+import { type Contestant, type RoundResult, runRound, type Timing } from './round.js';
 import { measureSteady, type SteadyOptions } from './steady.js';
 import { measureWatches } from './watches.js';
 
@@ -134,16 +128,22 @@ const results = new Map(contestants.map(({ name }): [string, RoundResult[]] => [
 for (let round = 0; round < rounds; round++) {
   console.error(`round ${round + 1} of ${rounds}`);
   const inTurn = round % 2 === 0 ? contestants : contestants.toReversed();
-  if (values.steady || values.picture !== undefined) {
-    const full = values.steady ? null : await runRound(inTurn, timing, PICTURED_LOADS);
-    for (const one of inTurn) {
-      const loads = full?.get(one.name)?.loads ?? new Map<string, Measurement>();
-      const figures = await measureSteady(one, steady);
-      if (full) {
-        const apart = await measureSteady(one, { ...steady, rttMs: PICTURED_RTT_MS });
-        for (const [name, value] of apart) figures.set(nameApart(name), value);
+  if (values.steady) {
+    // Two builds differ by less than the speed of a machine drifts in a minute, so they take turns.
+    const isOneProgram = inTurn.every(({ program }) => program === 'raftkv');
+    for (const group of isOneProgram ? [inTurn] : inTurn.map((one) => [one])) {
+      for (const [place, figures] of (await measureSteady(group, steady)).entries()) {
+        results.get(group[place]!.name)?.push({ loads: new Map(), figures });
       }
-      results.get(one.name)?.push({ loads, figures });
+    }
+  } else if (values.picture !== undefined) {
+    const full = await runRound(inTurn, timing, PICTURED_LOADS);
+    for (const one of inTurn) {
+      const [close = []] = await measureSteady([one], steady);
+      const [apart = []] = await measureSteady([one], { ...steady, rttMs: PICTURED_RTT_MS });
+      const figures = new Map(close);
+      for (const [name, value] of apart) figures.set(nameApart(name), value);
+      results.get(one.name)?.push({ loads: full.get(one.name)!.loads, figures });
     }
   } else if (values.keys === undefined) {
     for (const [name, result] of await runRound(inTurn, timing, values.only)) {

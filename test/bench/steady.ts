@@ -36,26 +36,38 @@ const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 
 /**
- * Sends the load of test/clients/go/steady to a new cluster. It is the only one that runs, because
- * the disk writes of another one would delay it.
+ * Sends the load of test/clients/go/steady to a new cluster of each contestant. Several take turns
+ * of about a second, so that a machine whose speed drifts favours none. But the background work of
+ * one can then delay another, and its CPU time includes its pauses.
  *
- * @returns the results by the names of their rows
+ * @returns for each contestant, the results by the names of their rows
  */
 export async function measureSteady(
-  contestant: Contestant,
+  contestants: readonly Contestant[],
   { updatesPerSecond, minutes, isSecure, rttMs }: SteadyOptions,
-): Promise<Map<string, number>> {
+): Promise<Map<string, number>[]> {
   const program = await buildGo('steady');
   const peerScheme = isSecure ? 'https' : 'http';
-  const cluster = await (rttMs > 0
-    ? prepareClusterApart(contestant, peerScheme, rttMs)
-    : prepareCluster(contestant, { peerScheme }));
+  const clusters: Cluster[] = [];
+  const loads: FilledLoad[] = [];
   try {
-    const connection = isSecure ? await startSecure(cluster) : await startPlain(cluster);
-    const args = [...connection, `--updates=${updatesPerSecond}`, `--window=${minutes}m`];
-    return await runLoad(program, args, cluster, contestant.name);
+    for (const [place, contestant] of contestants.entries()) {
+      const cluster = await (rttMs > 0
+        ? prepareClusterApart(contestant, peerScheme, rttMs)
+        : prepareCluster(contestant, { peerScheme }));
+      clusters.push(cluster);
+      const args = [
+        ...(isSecure ? await startSecure(cluster) : await startPlain(cluster)),
+        `--updates=${updatesPerSecond}`,
+        `--window=${minutes}m`,
+        `--loads=${contestants.length}`,
+        `--place=${place}`,
+      ];
+      loads.push(await fill(program, args, cluster, contestant.name));
+    }
+    return await Promise.all(loads.map(runLoad));
   } finally {
-    await cluster.destroy();
+    for (const cluster of clusters) await cluster.destroy();
   }
 }
 
@@ -104,13 +116,21 @@ async function enableUsers(port: number): Promise<string> {
   return `${name}:${password}`;
 }
 
-async function runLoad(
+/** A load that has written its objects, and waits. */
+interface FilledLoad {
+  readonly name: string;
+  readonly cluster: Cluster;
+  readonly begin: () => void;
+  readonly nextLine: () => Promise<string>;
+}
+
+async function fill(
   program: string,
   args: readonly string[],
   cluster: Cluster,
   name: string,
-): Promise<Map<string, number>> {
-  const load = spawn(program, args, { stdio: ['ignore', 'pipe', 'inherit'] });
+): Promise<FilledLoad> {
+  const load = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
   const ended = once(load, 'close');
   cluster.onDestroy(async () => {
     load.kill();
@@ -122,8 +142,13 @@ async function runLoad(
     if (line.done === true) throw new Error(`the load on ${name} has failed`);
     return line.value;
   };
-  const cpuMs = () => usageOfAll(cluster.members.map(({ pid }) => pid)).cpuMs;
+  await nextLine();
+  return { name, cluster, begin: () => load.stdin.end('\n'), nextLine };
+}
 
+async function runLoad({ name, cluster, begin, nextLine }: FilledLoad) {
+  const cpuMs = () => usageOfAll(cluster.members.map(({ pid }) => pid)).cpuMs;
+  begin();
   await nextLine(); // the measurement begins
   const cpuMsBefore = cpuMs();
   let minute = 0;

@@ -1,7 +1,8 @@
 // The steady load of `npm run bench -- --steady`: that of a small Kubernetes control plane.
 //
-// It prints one line when the measurement begins, and the latencies as JSON when it ends. It exits
-// at the first error or wrong answer, because the speed of errors says nothing.
+// It writes the objects, prints a line, and waits for a line on its input. It then prints a line
+// when the measurement begins, and the latencies as JSON when it ends. It exits at the first error
+// or wrong answer, because the speed of errors says nothing.
 package main
 
 import (
@@ -33,6 +34,8 @@ const (
 	compactionInterval = 15 * time.Second
 	concurrentFills    = 32
 	eventTimeout       = 30 * time.Second
+	// With two loads, a lease then expires in a turn of its own load.
+	turnLength = leaseSeconds * time.Second / 4
 )
 
 var (
@@ -43,6 +46,8 @@ var (
 	window    = flag.Duration("window", time.Minute, "length of the measurement")
 	caFile    = flag.String("cacert", "", "authority of the members' certificates")
 	user      = flag.String("user", "", "name:password")
+	loads     = flag.Int("loads", 1, "number of loads that take turns")
+	place     = flag.Int("place", 0, "number of loads whose turn comes before this one")
 
 	ctx     = context.Background()
 	started = time.Now()
@@ -86,12 +91,15 @@ func main() {
 		go l.watch(client, l.lastRevision.Load()+1)
 	}
 
-	l.times.from = time.Since(started) + *warmUp
+	fmt.Println("filled")
+	must(fmt.Scanln())
+
+	l.times.from = time.Since(started) + withPauses(*warmUp)
 	l.every(time.Second/time.Duration(*updates), l.update)
 	l.every(time.Second/listsPerSecond, l.list)
 	l.every(time.Second/leasesPerSecond, l.lease)
 	l.every(compactionInterval, l.compact)
-	time.Sleep(*warmUp)
+	time.Sleep(withPauses(*warmUp))
 	fmt.Println("measuring")
 	l.pending.Wait()
 	for deadline := time.Now().Add(eventTimeout); l.missingEvents.Load() != 0; {
@@ -123,10 +131,16 @@ func (l *load) every(interval time.Duration, request func(*clientv3.Client)) {
 			if at > *warmUp+*window {
 				return
 			}
-			time.Sleep(time.Until(begin.Add(at)))
+			time.Sleep(time.Until(begin.Add(withPauses(at))))
 			l.pending.Go(func() { request(l.clients[n%len(l.clients)]) })
 		}
 	})
+}
+
+// withPauses adds the turns of the other loads to a time in the schedule of this one.
+func withPauses(at time.Duration) time.Duration {
+	pauses := *place + int(at/turnLength)*(*loads-1)
+	return at + time.Duration(pauses)*turnLength
 }
 
 func (l *load) fill() {
