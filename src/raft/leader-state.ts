@@ -192,7 +192,7 @@ export function isHigherTermOfRemovedPeer(
  * that arrive meanwhile share the next one.
  */
 export const MAX_READ_ROUNDS = 4;
-/** Reads that may wait for the next round. Further reads fail at once. */
+/** The reads of a round end in one turn of the event loop. Further ones wait for the next round. */
 export const MAX_READS_PER_ROUND = 20_000;
 
 /**
@@ -204,7 +204,7 @@ export type ReadIndexDone = (readIndex: LogIndex | null) => void;
 interface Round {
   readonly number: number;
   readonly readIndex: LogIndex;
-  readonly reads: readonly ReadIndexDone[];
+  readonly done: ReadIndexDone;
 }
 
 /**
@@ -215,13 +215,7 @@ interface Round {
 export class ReadRounds {
   /** The latest round since this member became leader. */
   current = 0;
-  #waiting: ReadIndexDone[] = [];
-  #underWay: Round[] = [];
-
-  add(read: ReadIndexDone): void {
-    if (this.#waiting.length >= MAX_READS_PER_ROUND) read(null);
-    else this.#waiting.push(read);
-  }
+  readonly #underWay: Round[] = [];
 
   get areUnderWay(): boolean {
     return this.#underWay.length > 0;
@@ -231,36 +225,22 @@ export class ReadRounds {
     return this.#underWay.length < MAX_READ_ROUNDS;
   }
 
-  get hasWaitingReads(): boolean {
-    return this.#waiting.length > 0;
-  }
-
-  /** Begins a round without reads, and returns its number. The caller sends it to every peer. */
-  next(): number {
-    return ++this.current;
-  }
-
-  /** Begins a round for all waiting reads. The caller sends its number to every peer. */
-  begin(readIndex: LogIndex): void {
-    this.next();
-    this.#underWay.push({ number: this.current, readIndex, reads: this.#waiting });
-    this.#waiting = [];
+  /** Begins a round. The caller sends its number to every peer. */
+  begin(readIndex: LogIndex, done: ReadIndexDone): void {
+    this.#underWay.push({ number: ++this.current, readIndex, done });
   }
 
   /** A majority has replied to messages of round `confirmed` or later. */
   confirm(confirmed: number): void {
     while (this.#underWay[0] && this.#underWay[0].number <= confirmed) {
       const round = this.#underWay.shift();
-      for (const done of round?.reads ?? []) done(round?.readIndex ?? null);
+      round?.done(round.readIndex);
     }
   }
 
   failAll(): void {
-    const reads = [...this.#underWay.flatMap((round) => round.reads), ...this.#waiting];
-    this.#underWay = [];
-    this.#waiting = [];
     this.current = 0;
-    for (const done of reads) done(null);
+    for (const { done } of this.#underWay.splice(0)) done(null);
   }
 }
 

@@ -475,7 +475,10 @@ export class Raft {
     this.advanceCommitIndex();
     this.raiseCommitIndex(committedWithLeader(this));
     this.commitAdvanced.notifyAll();
-    if (this.progress.size > 0) this.scheduleTurn(); // followers may wait for this disk
+    // The follower commit waits for this disk too.
+    for (const progress of this.progress.values()) {
+      if (progress.isAwaitingCommit) this.scheduleTurn();
+    }
   }
 
   /**

@@ -69,10 +69,9 @@ export class WaitingRequests {
     return taken;
   }
 
-  takeReads(): WaitingRead[] {
-    const taken = this.#reads;
-    this.#reads = [];
-    return taken;
+  /** Takes the oldest ones. */
+  takeReads(maxCount = Infinity): WaitingRead[] {
+    return this.#reads.splice(0, maxCount);
   }
 
   expire(now: number): void {

@@ -3,7 +3,6 @@ import { test } from 'node:test';
 import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
 import { mayFollow } from '../../src/raft/configuration.js';
 import { OverloadedError } from '../../src/raft/errors.js';
-import { MAX_READS_PER_ROUND, ReadRounds } from '../../src/raft/leader-state.js';
 import type { LogIndex } from '../../src/raft/messages.js';
 import { type ProposalOutcome, WaitingRequests } from '../../src/raft/waiting-requests.js';
 
@@ -56,14 +55,6 @@ test('rejects proposals beyond the limit of bytes', () => {
   waiting.takeProposals();
   waiting.addProposal(proposal(outcomes));
   assert.equal(outcomes.length, 1, 'there is room again');
-});
-
-test('fails reads beyond the limit at once', () => {
-  const rounds = new ReadRounds();
-  const answers: (LogIndex | null)[] = [];
-  for (let count = 0; count < MAX_READS_PER_ROUND; count++) rounds.add(() => {});
-  rounds.add((index) => answers.push(index));
-  assert.deepEqual(answers, [null]);
 });
 
 test('rejects two changed voters, no voters, and a member in both lists', () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { TransferError } from '../../src/raft/errors.js';
+import { MAX_READS_PER_ROUND } from '../../src/raft/leader-state.js';
 import { RaftNode } from '../../src/raft/node.js';
 import type { ProposalOutcome } from '../../src/raft/waiting-requests.js';
 import { Cluster } from './support/cluster.js';
@@ -100,6 +101,19 @@ test('a member that stops during the installation of a snapshot does not reply t
   lagging.up.halt();
   await cluster.drain();
   assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 0);
+});
+
+test('reads beyond the limit of a round are confirmed by the next one', async () => {
+  const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
+  const { readRounds, commitIndex } = cluster.raft('n1');
+  const roundsBefore = readRounds.current;
+  const reads: (number | null)[] = [];
+  for (let count = 0; count <= MAX_READS_PER_ROUND; count++) {
+    cluster.member('n1').up.readIndex(Infinity, (index) => reads.push(index));
+  }
+  await cluster.settle();
+  assert.deepEqual(reads, new Array(MAX_READS_PER_ROUND + 1).fill(commitIndex));
+  assert.equal(readRounds.current - roundsBefore, 2);
 });
 
 test('a follower sends its reads to the next leader without a pause', async () => {

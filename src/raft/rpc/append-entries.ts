@@ -298,7 +298,7 @@ function confirmRound(raft: Raft, progress: Progress, round: number): void {
   progress.ackedRound = round;
   raft.readRounds.confirm(confirmedRound(raft));
   // Another round can begin now.
-  if (raft.readRounds.hasWaitingReads || !raft.waiting.isEmpty) raft.scheduleTurn();
+  if (!raft.waiting.isEmpty) raft.scheduleTurn();
 }
 
 /** The latest round that a majority has replied to. The leader counts itself. */

@@ -1,5 +1,5 @@
 import { isMajorityWith } from '../follower-commit.js';
-import { MAX_READ_ROUNDS, type ReadIndexDone } from '../leader-state.js';
+import { MAX_READ_ROUNDS, MAX_READS_PER_ROUND, type ReadIndexDone } from '../leader-state.js';
 import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 import type { WaitingRead } from '../waiting-requests.js';
@@ -13,18 +13,20 @@ export function beginReadRound(raft: Raft): void {
   // A member whose reply was missing may have been removed.
   if (raft.readRounds.areUnderWay) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
-  for (const read of raft.waiting.takeReads()) raft.readRounds.add(confirmOrWaitOn(raft, read));
-  if (!raft.readRounds.hasWaitingReads) return;
-  raft.readRounds.begin(raft.readIndex);
+  const reads = raft.waiting.takeReads(MAX_READS_PER_ROUND);
+  if (reads.length === 0) return;
+  raft.readRounds.begin(raft.readIndex, confirmOrWaitOn(raft, reads));
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
 }
 
-/** If leadership is lost before the round is complete, the read waits for the next leader. */
-function confirmOrWaitOn(raft: Raft, read: WaitingRead): ReadIndexDone {
+/** If leadership is lost before the round is complete, its reads wait for the next leader. */
+function confirmOrWaitOn(raft: Raft, reads: readonly WaitingRead[]): ReadIndexDone {
   return (readIndex) => {
-    if (readIndex === null) raft.waiting.addRead(read);
-    else read.done(readIndex);
+    for (const read of reads) {
+      if (readIndex === null) raft.waiting.addRead(read);
+      else read.done(readIndex);
+    }
   };
 }
 
