@@ -30,7 +30,8 @@ const PSEUDO_HEADER_MISSING = ':method, :scheme or :path is missing';
 export class RequestHead implements Head {
   method = '';
   path = '';
-  contentType = '';
+  /** Whether `content-type` is that of gRPC. */
+  isGrpc = false;
   /** The compression of the messages (`grpc-encoding`). */
   encoding = 'identity';
   /** From `grpc-timeout`: Infinity without that header, NaN if it is malformed. */
@@ -74,10 +75,6 @@ export class RequestHead implements Head {
     return this.malformed === PSEUDO_HEADER_MISSING ? null : this.malformed;
   }
 
-  get isGrpc(): boolean {
-    return GRPC_TYPE.test(this.contentType);
-  }
-
   /**
    * The first value of a metadata key, which must be in lower case. Decodes the base64 values of
    * keys that end in `-bin`.
@@ -113,7 +110,7 @@ export class RequestHead implements Head {
     } else if (name === 'te' && value !== 'trailers') {
       this.malformed = 'the value of te is not trailers';
     } else if (name === 'content-type') {
-      this.contentType = value;
+      this.isGrpc = GRPC_TYPE.test(value);
     } else if (name === 'grpc-encoding') {
       this.encoding = value;
     } else if (name === 'grpc-timeout') {

@@ -1,4 +1,5 @@
 import { type AuthListener, type AuthView, ROOT } from '../kv/auth/auth-store.js';
+import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
 import type { Credentials } from '../kv/auth/permissions.js';
 import { changesAuth } from '../kv/commands.js';
 import type { Clock } from '../lib/clock.js';
@@ -8,31 +9,35 @@ import type { MemberContext } from './context.js';
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
-export function authOf(context: MemberContext, tokens: Tokens): AuthApi {
-  const { kv } = context;
-  const changes = new UnappliedChanges(context);
-  return {
-    get view() {
-      return kv().auth;
-    },
-    get isBehind() {
-      return changes.exist();
-    },
-    permissionsOf: (caller) => kv().permissionsOf(caller),
-    userOfToken: (digest) => tokens.userOf(digest),
-    onChanged: (listener) => tokens.listen(listener),
-  };
-}
-
-/** Finds changes of users and roles in the log of a leader. Looks at each entry at most once. */
-class UnappliedChanges {
+export class MemberAuth implements AuthApi {
+  /** How far `isBehind` has searched the log in this term, and the last change that it found. */
   #term = 0;
   #searchedIndex = 0;
   #foundIndex = 0;
 
-  constructor(private readonly context: MemberContext) {}
+  constructor(
+    private readonly context: MemberContext,
+    private readonly tokens: Tokens,
+  ) {}
 
-  exist(): boolean {
+  get view(): AuthView {
+    return this.context.kv().auth;
+  }
+
+  permissionsOf(caller: Credentials | null): CallerPermissions | null {
+    return this.context.kv().permissionsOf(caller);
+  }
+
+  userOfToken(digest: string): string | null {
+    return this.tokens.userOf(digest);
+  }
+
+  onChanged(listener: () => void): () => void {
+    return this.tokens.listen(listener);
+  }
+
+  /** Hot: each call asks, so it looks at each entry at most once. */
+  get isBehind(): boolean {
     const { consensus, lastApplied } = this.context;
     if (!consensus.isLeader) return false;
     if (consensus.term !== this.#term) {

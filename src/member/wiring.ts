@@ -8,7 +8,7 @@ import type { MemberStatus } from '../rpc/generated/raftkv.status.js';
 import { promised, type Propose } from './api.js';
 import { Applier } from './apply/applier.js';
 import { Flusher } from './apply/flusher.js';
-import { authOf, Tokens } from './auth.js';
+import { MemberAuth, Tokens } from './auth.js';
 import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
@@ -313,7 +313,7 @@ export function wire(
     maintenance,
     corruption,
     reporter,
-    auth: authOf(context, tokens),
+    auth: new MemberAuth(context, tokens),
     peerHandler: { ...node.peerHandler, callPeer },
     hashKV,
     meters,

@@ -315,6 +315,7 @@ interface Writable<T> {
 const INITIAL_CAPACITY = 256;
 /** The largest size of a tag and a 64-bit varint together. */
 const MAX_SCALAR_BYTES = 20;
+const SPARE_BYTES = 64;
 
 /**
  * Encodes one message, field by field. As in proto3, zero and empty values are omitted unless
@@ -472,7 +473,8 @@ export class WireWriter {
   #reserve(size: number): void {
     const needed = this.#position + size;
     if (needed <= this.#bytes.length) return;
-    const larger = Buffer.allocUnsafe(Math.max(needed, this.#bytes.length * 2));
+    // With room to spare, so that a small field after a large one does not copy that again.
+    const larger = Buffer.allocUnsafe(Math.max(needed + SPARE_BYTES, this.#bytes.length * 2));
     this.#bytes.copy(larger, 0, 0, this.#position);
     this.#bytes = larger;
   }
