@@ -122,12 +122,11 @@ export async function within<T>(
 ): Promise<T> {
   if (ms <= 0) throw error();
   const late = new AbortController();
-  const timer = { deadline: clock.now() + ms, onDeadline: () => late.abort(error()) };
-  deadlines.add(timer);
+  const id = deadlines.add({ deadline: clock.now() + ms, onDeadline: () => late.abort(error()) });
   try {
     return await work(late.signal);
   } finally {
-    deadlines.delete(timer);
+    deadlines.delete(id);
   }
 }
 

@@ -28,6 +28,7 @@ export class Lease implements AsyncDisposable {
   readonly leaseId: bigint;
   readonly #context: Context;
   readonly #over = new AbortController();
+  readonly #deadlineId: number;
   #ttlMs: number;
   /** When the last successful renewal was sent. */
   #renewedAt: number;
@@ -42,7 +43,7 @@ export class Lease implements AsyncDisposable {
     this.#ttlMs = ttlSeconds * 1_000;
     this.#renewedAt = grantedAt;
     context.closing.open.add(this);
-    context.deadlines.add(this);
+    this.#deadlineId = context.deadlines.add(this);
     void this.#renew();
   }
 
@@ -126,7 +127,7 @@ export class Lease implements AsyncDisposable {
 
   #abort(reason: CoordinationError): void {
     this.#over.abort(reason);
-    this.#context.deadlines.delete(this);
+    this.#context.deadlines.delete(this.#deadlineId);
     this.#context.closing.open.delete(this);
   }
 

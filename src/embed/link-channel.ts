@@ -120,6 +120,7 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
   readonly isUnary: boolean;
   readonly deadline: number;
   readonly #id: number;
+  readonly #deadlineId: number;
   readonly #removeListener: (() => void) | undefined;
 
   constructor(
@@ -140,7 +141,7 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
       user,
     } as const;
     this.#id = connection.start(head, this, request);
-    calls.add(this);
+    this.#deadlineId = calls.add(this);
     this.#removeListener = signal && onAbort(signal, () => this.cutOff(CANCELLED));
   }
 
@@ -178,7 +179,7 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
   }
 
   #release(): void {
-    this.calls.delete(this);
+    this.calls.delete(this.#deadlineId);
     this.#removeListener?.();
   }
 }

@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { SystemClock } from '../lib/clock.js';
-import { type Bounded, Deadlines } from '../lib/deadlines.js';
+import { Deadlines } from '../lib/deadlines.js';
 import { asError } from '../lib/errors.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
@@ -61,7 +61,7 @@ export class GrpcClient {
   readonly #calls = new Set<ClientCall>();
   readonly #closing = new AbortController();
   #connection: ClientConnection | null = null;
-  #nextCheck: Bounded | null = null;
+  #nextCheckId = 0;
   #isConnecting = false;
   #backoffMs = MIN_BACKOFF_MS;
   /** Monotonic time in ms. */
@@ -80,11 +80,11 @@ export class GrpcClient {
     const deadline = timeoutMs === Infinity ? Infinity : performance.now() + timeoutMs;
     const forget = (ended: ClientCall): void => {
       this.#calls.delete(ended);
-      deadlines.delete(ended);
+      deadlines.delete(deadlineId);
     };
     const call = new ClientCall(path, deadline, this.#options.maxMessageBytes, listener, forget);
     this.#calls.add(call);
-    deadlines.add(call);
+    const deadlineId = deadlines.add(call);
     if (this.#connection?.isOpen) {
       this.#connection.start(call);
     } else if (this.#isClosed || performance.now() < this.#retryAt) {
@@ -168,13 +168,12 @@ export class GrpcClient {
    * before it.
    */
   #checkConnection(): void {
-    if (this.#nextCheck) deadlines.delete(this.#nextCheck);
+    deadlines.delete(this.#nextCheckId);
     if (!this.#connection) return;
     const deadline = this.#connection.check(performance.now());
-    this.#nextCheck = {
+    this.#nextCheckId = deadlines.add({
       deadline,
       onDeadline: () => void setImmediate(() => this.#checkConnection()),
-    };
-    deadlines.add(this.#nextCheck);
+    });
   }
 }

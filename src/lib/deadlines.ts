@@ -1,4 +1,5 @@
 import type { Clock } from './clock.js';
+import { SeededMap } from './seeded-map.js';
 
 /**
  * Longest sleep. Sleeps do not count the time of a suspension, so deadlines are checked at least
@@ -16,7 +17,8 @@ export interface Bounded {
 /** Watches any number of deadlines with one timer, because a timer per call would be slow. */
 export class Deadlines<T extends Bounded = Bounded> {
   readonly #clock: Clock;
-  readonly #pending = new Set<T>();
+  readonly #pending = new SeededMap<number, T>();
+  #lastId = 0;
   #wakeAt = Infinity;
   #sleeping: AbortController | null = null;
   #isIdleCheckDue = false;
@@ -26,17 +28,20 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   get pending(): readonly T[] {
-    return [...this.#pending];
+    return [...this.#pending.values()];
   }
 
-  add(one: T): void {
-    this.#pending.add(one);
+  /** Returns the ID for delete(), which is never 0. */
+  add(one: T): number {
+    const id = ++this.#lastId;
+    this.#pending.set(id, one);
     if (one.deadline < this.#wakeAt) void this.#sleepUntil(one.deadline);
+    return id;
   }
 
-  /** The operation has completed. */
-  delete(one: T): void {
-    if (!this.#pending.delete(one) || this.#pending.size > 0 || this.#isIdleCheckDue) return;
+  /** The operation has completed. Ignores an unknown ID. */
+  delete(id: number): void {
+    if (!this.#pending.delete(id) || this.#pending.size > 0 || this.#isIdleCheckDue) return;
     this.#isIdleCheckDue = true;
     this.#clock.defer(() => this.#restWhenIdle());
   }
@@ -74,12 +79,12 @@ export class Deadlines<T extends Bounded = Bounded> {
     this.#sleeping = null;
     this.#wakeAt = Infinity;
     const now = this.#clock.now();
-    for (const one of this.pending) {
-      if (one.deadline > now || !this.#pending.delete(one)) continue;
+    for (const [id, one] of [...this.#pending]) {
+      if (one.deadline > now || !this.#pending.delete(id)) continue;
       one.onDeadline();
     }
     let next = Infinity;
-    for (const one of this.#pending) next = Math.min(next, one.deadline);
+    for (const one of this.#pending.values()) next = Math.min(next, one.deadline);
     if (next < this.#wakeAt) void this.#sleepUntil(next);
   }
 }

@@ -1,67 +1,144 @@
 import { createHash, randomBytes } from 'node:crypto';
 
 const SEED = randomBytes(16);
-const MASK = SEED.readBigUInt64LE(0);
-const FACTOR = SEED.readBigUInt64LE(8) | 1n;
-const SMALL_MASK = SEED.readInt32LE(0);
-const SMALL_FACTOR = SEED.readInt32LE(8) | 1;
+const MASK = SEED.readInt32LE(0);
+const FIRST_FACTOR = SEED.readInt32LE(4) | 1;
+const SECOND_FACTOR = SEED.readInt32LE(8) | 1;
 
-/** A secret one-to-one mapping. */
-function scrambled(key: number | bigint): number | bigint {
-  if (typeof key === 'number' && (key | 0) === key) {
-    return Math.imul(key ^ SMALL_MASK, SMALL_FACTOR);
-  }
-  return (BigInt(key) ^ MASK) * FACTOR;
+/** A secret one-to-one mapping of 32 bits, in which each bit affects all others. */
+function mix(bits: number): number {
+  let mixed = bits ^ MASK;
+  mixed = Math.imul(mixed ^ (mixed >>> 16), FIRST_FACTOR);
+  mixed = Math.imul(mixed ^ (mixed >>> 15), SECOND_FACTOR);
+  return mixed ^ (mixed >>> 16);
 }
 
+function hashOf(key: number | bigint): number {
+  const low = typeof key === 'number' ? key | 0 : Number(BigInt.asIntN(32, key));
+  const high = typeof key === 'number' ? (key / 2 ** 32) | 0 : Number(key >> 32n);
+  return mix(mix(low) ^ high);
+}
+
+interface Entry<K, V> {
+  readonly key: K;
+  readonly hash: number;
+  /** Undefined: the entry is deleted. It then keeps only `older`, for iterators that are at it. */
+  value: V | undefined;
+  nextInBucket: Entry<K, V> | undefined;
+  older: Entry<K, V> | undefined;
+  newer: Entry<K, V> | undefined;
+}
+
+/** All numbers of buckets are powers of two. */
+const MIN_BUCKETS = 4;
+/** A table up to this size does not shrink, because the next burst of requests needs it again. */
+const KEPT_BUCKETS = 128;
+
 /**
- * A Map for integer keys that others choose, and for requests in progress. It iterates in the order
- * of insertion, so nothing depends on its seed.
+ * A hash table for integer keys of up to 64 bits that others choose, and for requests in progress.
+ * It iterates in the order of insertion, so nothing depends on its seed. A Map suits neither:
  *
- * V8 does not seed the hash of numbers, so a client could put all keys of a Map into one bucket.
- *
- * A Map also replaces its table after some deletions, and the old table refers to its entries and
- * to the next table. Once one table is in the old generation, this chain keeps finished requests
- * alive until a full collection. So the entries here are cells that delete() empties.
+ * - V8 does not seed the hash of numbers, so a client could put all keys into one bucket.
+ * - A Map replaces its table after some deletions, and the old table refers to its entries and to
+ *   the next table. Once one table is in the old generation, all later ones survive until a full
+ *   collection, and V8 enlarges the young generation for them.
  */
-export class SeededMap<K extends number | bigint, V> {
-  readonly #cells = new Map<number | bigint, { readonly key: K; value: V | undefined }>();
+export class SeededMap<K extends number | bigint, V extends NonNullable<unknown> | null> {
+  #buckets = new Array<Entry<K, V> | undefined>(MIN_BUCKETS);
+  #oldest: Entry<K, V> | undefined;
+  #newest: Entry<K, V> | undefined;
+  #size = 0;
 
   get size(): number {
-    return this.#cells.size;
+    return this.#size;
   }
 
   has(key: K): boolean {
-    return this.#cells.has(scrambled(key));
+    return this.get(key) !== undefined;
   }
 
   get(key: K): V | undefined {
-    return this.#cells.get(scrambled(key))?.value;
+    return this.#find(key, hashOf(key))?.value;
   }
 
   set(key: K, value: V): void {
-    this.#cells.set(scrambled(key), { key, value });
+    const hash = hashOf(key);
+    const known = this.#find(key, hash);
+    if (known) {
+      known.value = value;
+      return;
+    }
+    const older = this.#newest;
+    const entry = { key, hash, value, nextInBucket: undefined, older, newer: undefined };
+    if (older) older.newer = entry;
+    else this.#oldest = entry;
+    this.#newest = entry;
+    this.#addToBucket(entry);
+    if (++this.#size > this.#buckets.length) this.#resize(2 * this.#buckets.length);
   }
 
   /** @returns whether the key existed */
   delete(key: K): boolean {
-    const place = scrambled(key);
-    const cell = this.#cells.get(place);
-    if (cell) cell.value = undefined;
-    return this.#cells.delete(place);
+    const entry = this.#takeFromBucket(key);
+    if (!entry) return false;
+    const { older, newer } = entry;
+    if (older) older.newer = newer;
+    else this.#oldest = newer;
+    if (newer) newer.older = older;
+    else this.#newest = older;
+    entry.value = entry.nextInBucket = entry.newer = undefined;
+    const { length } = this.#buckets;
+    if (--this.#size < length / 8 && length > KEPT_BUCKETS) this.#resize(length / 2);
+    return true;
   }
 
   clear(): void {
-    this.#cells.clear();
+    while (this.#oldest) this.delete(this.#oldest.key);
   }
 
   /** As with a Map, entries may be added and deleted meanwhile. */
   *[Symbol.iterator](): Iterator<[K, V]> {
-    for (const { key, value } of this.#cells.values()) yield [key, value as V];
+    for (let at = this.#oldest; at; at = this.#after(at)) yield [at.key, at.value as V];
   }
 
   *values(): IterableIterator<V> {
-    for (const { value } of this.#cells.values()) yield value as V;
+    for (let at = this.#oldest; at; at = this.#after(at)) yield at.value as V;
+  }
+
+  #after(entry: Entry<K, V> | undefined): Entry<K, V> | undefined {
+    while (entry && entry.value === undefined) entry = entry.older;
+    return entry ? entry.newer : this.#oldest;
+  }
+
+  #bucketOf(hash: number): number {
+    return hash & (this.#buckets.length - 1);
+  }
+
+  #find(key: K, hash: number): Entry<K, V> | undefined {
+    let entry = this.#buckets[this.#bucketOf(hash)];
+    while (entry && entry.key !== key) entry = entry.nextInBucket;
+    return entry;
+  }
+
+  #addToBucket(entry: Entry<K, V>): void {
+    const bucket = this.#bucketOf(entry.hash);
+    entry.nextInBucket = this.#buckets[bucket];
+    this.#buckets[bucket] = entry;
+  }
+
+  #takeFromBucket(key: K): Entry<K, V> | undefined {
+    const bucket = this.#bucketOf(hashOf(key));
+    let before: Entry<K, V> | undefined;
+    let entry = this.#buckets[bucket];
+    for (; entry && entry.key !== key; entry = entry.nextInBucket) before = entry;
+    if (before) before.nextInBucket = entry?.nextInBucket;
+    else this.#buckets[bucket] = entry?.nextInBucket;
+    return entry;
+  }
+
+  #resize(length: number): void {
+    this.#buckets = new Array<Entry<K, V> | undefined>(length);
+    for (let entry = this.#oldest; entry; entry = entry.newer) this.#addToBucket(entry);
   }
 }
 

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import fc from 'fast-check';
 import { SeededMap } from '../../src/lib/seeded-map.js';
 import { bufferBytes, collectGarbage } from '../api/heap.js';
 
@@ -16,6 +17,33 @@ test('iterates in the order of insertion, also over changes that happen meanwhil
   assert.deepEqual(
     [map.size, map.get(2), map.get(1), map.delete(1)],
     [3, ['v2'], undefined, false],
+  );
+});
+
+test('behaves like a Map while it grows, shrinks and is iterated', () => {
+  const anyKey = fc.oneof(fc.nat(20), fc.maxSafeInteger(), fc.bigInt(-(2n ** 63n), 2n ** 64n - 1n));
+  const anyKeys = fc.array(anyKey, { minLength: 1, maxLength: 600, size: 'max' });
+  const anySteps = fc.array(fc.tuple(fc.boolean(), fc.nat()), { maxLength: 600, size: 'max' });
+  fc.assert(
+    fc.property(anyKeys, anySteps, (keys, steps) => {
+      const run = (map: Map<number | bigint, number> | SeededMap<number | bigint, number>) => {
+        for (const [place, key] of keys.entries()) map.set(key, place);
+        const seen: unknown[] = [];
+        const remaining = [...steps];
+        for (const entry of map) {
+          seen.push(entry, map.size);
+          if (entry[1] % 2 === 0) map.delete(entry[0]);
+          for (const [isSet, value] of remaining.splice(0, 3)) {
+            const key = keys[value % keys.length]!;
+            if (isSet) map.set(key, value);
+            else seen.push(map.delete(key));
+          }
+        }
+        for (const key of keys) seen.push(map.get(key), map.delete(key), map.size);
+        return seen;
+      };
+      assert.deepEqual(run(new SeededMap()), run(new Map()));
+    }),
   );
 });
 

@@ -77,16 +77,15 @@ export function warningIfIgnored({ clock, deadlines }: Context): RunStoppable {
     );
   };
   return async (what, signal, work) => {
-    const timer = { deadline: Infinity, onDeadline: () => warn(what) };
+    let id = 0;
     const removeListener = onAbort(signal, () => {
-      timer.deadline = clock.now() + SLOW_STOP_MS;
-      deadlines.add(timer);
+      id = deadlines.add({ deadline: clock.now() + SLOW_STOP_MS, onDeadline: () => warn(what) });
     });
     try {
       await work();
     } finally {
       removeListener();
-      deadlines.delete(timer);
+      deadlines.delete(id);
     }
   };
 }
