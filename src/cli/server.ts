@@ -66,7 +66,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
   }
   // SIGHUP reopens log files. It must not end a member that has none, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
-  limitArenas();
+  tuneMalloc();
   try {
     const gathered = await gatherOptions(args, process.env);
     const discovered = await withDiscovered(gathered, hasData);
@@ -234,16 +234,25 @@ function nativeFunction(library: string, declaration: string) {
   return koffi.load(library).func(declaration);
 }
 
+/** Parameters of mallopt(3). */
+const M_TRIM_THRESHOLD = -1;
+const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
+/** glibc returns larger blocks of free memory to the system. By itself it keeps up to 64 MiB. */
+const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
 
 /**
- * Like `MALLOC_ARENA_MAX=1`: later threads share the memory that glibc keeps. Must be called before
- * the thread pool is used. See docs/decisions/0014.
+ * Saves about as much memory as `MALLOC_ARENA_MAX=1`. Later threads get no arenas of their own, and
+ * those that exist already do not keep the large batches of LevelDB. Must be called before the
+ * thread pool is used. See docs/decisions/0014.
  */
-function limitArenas(): void {
+function tuneMalloc(): void {
   if (process.platform !== 'linux' || process.env['MALLOC_ARENA_MAX']) return;
   try {
-    nativeFunction('libc.so.6', 'int mallopt(int, int)')(M_ARENA_MAX, 1);
+    const mallopt = nativeFunction('libc.so.6', 'int mallopt(int, int)');
+    mallopt(M_ARENA_MAX, 1);
+    mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
   } catch {
     // Without koffi the member needs more memory. Other C libraries have no such setting.
   }
