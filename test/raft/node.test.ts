@@ -103,18 +103,21 @@ test('a member that stops during the installation of a snapshot does not reply t
   assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 0);
 });
 
-test('reads beyond the limit of a round are confirmed by the next one', async () => {
-  const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
-  const { readRounds, commitIndex } = cluster.raft('n1');
-  const roundsBefore = readRounds.current;
-  const reads: (number | null)[] = [];
-  for (let count = 0; count <= MAX_READS_PER_ROUND; count++) {
-    cluster.member('n1').up.readIndex(Infinity, (index) => reads.push(index));
-  }
-  await cluster.settle();
-  assert.deepEqual(reads, new Array(MAX_READS_PER_ROUND + 1).fill(commitIndex));
-  assert.equal(readRounds.current - roundsBefore, 2);
-});
+for (const names of [['n1'], ['n1', 'n2', 'n3']]) {
+  test(`reads beyond the limit of a round get the next one, with ${names.join()}`, async () => {
+    const cluster = await clusterLedBy('n1', names);
+    const { readRounds, commitIndex } = cluster.raft('n1');
+    const roundsBefore = readRounds.current;
+    const reads: (number | null)[] = [];
+    for (let count = 0; count <= MAX_READS_PER_ROUND; count++) {
+      cluster.member('n1').up.readIndex(Infinity, (index) => reads.push(index));
+    }
+    await cluster.drain();
+    await cluster.deliverAll(); // no time passes
+    assert.deepEqual(reads, new Array(MAX_READS_PER_ROUND + 1).fill(commitIndex));
+    assert.equal(readRounds.current - roundsBefore, 2);
+  });
+}
 
 test('a follower sends its reads to the next leader without a pause', async () => {
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);

@@ -18,6 +18,7 @@ export function beginReadRound(raft: Raft): void {
   raft.readRounds.begin(raft.readIndex, confirmOrWaitOn(raft, reads));
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
+  if (reads.length === MAX_READS_PER_ROUND) raft.scheduleTurn();
 }
 
 /** If leadership is lost before the round is complete, its reads wait for the next leader. */
