@@ -206,28 +206,38 @@ export class StringMap<V> {
   }
 }
 
-/** A Set for such strings. Each lease has one, so it is no StringMap, which has two tables. */
+/**
+ * A Set for such strings. Each lease has one, mostly with a single key, and a table would be over a
+ * third of its memory. So the table is created for the second key.
+ */
 export class StringSet {
-  readonly #keys = new Map<string | bigint, string>();
+  #keys: Map<string | bigint, string> | string | null = null;
 
   get size(): number {
-    return this.#keys.size;
+    if (this.#keys instanceof Map) return this.#keys.size;
+    return this.#keys === null ? 0 : 1;
   }
 
   has(key: string): boolean {
-    return this.#keys.has(placeOf(key));
+    return this.#keys instanceof Map ? this.#keys.has(placeOf(key)) : this.#keys === key;
   }
 
   add(key: string): void {
+    this.#keys ??= key;
+    if (this.#keys === key) return;
+    if (typeof this.#keys === 'string') this.#keys = new Map([[placeOf(this.#keys), this.#keys]]);
     this.#keys.set(placeOf(key), key);
   }
 
   delete(key: string): void {
-    this.#keys.delete(placeOf(key));
+    if (this.#keys instanceof Map) this.#keys.delete(placeOf(key));
+    else if (this.#keys === key) this.#keys = null;
   }
 
+  /** In the order of insertion. The set must not change meanwhile. */
   [Symbol.iterator](): IterableIterator<string> {
-    return this.#keys.values();
+    if (this.#keys instanceof Map) return this.#keys.values();
+    return (this.#keys === null ? [] : [this.#keys]).values();
   }
 }
 

@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { SeededMap } from '../../src/lib/seeded-map.js';
-import { bufferBytes, collectGarbage } from '../api/heap.js';
+import { MAX_HASHED_LENGTH, SeededMap, StringSet } from '../../src/lib/seeded-map.js';
+import { bufferBytes, collectGarbage, heapBytes } from '../api/heap.js';
 
 test('iterates in the order of insertion, also over changes that happen meanwhile', () => {
   const map = new SeededMap<number, string[]>();
@@ -59,4 +59,38 @@ test('a collection of the young generation frees deleted values', () => {
   collectGarbage({ type: 'minor' }); // waits until the buffers of the first collection are freed
   const kept = (process.memoryUsage().arrayBuffers - before) / sizeBytes;
   assert.ok(kept < 2 * map.size, `${kept} of ${count} values are still in memory`);
+});
+
+test('short-lived entries leave no garbage in the old generation', () => {
+  const map = new SeededMap<number, null>();
+  const count = 100_000;
+  const useKeys = () => {
+    for (let key = 0; key < count; key++) {
+      map.set(key, null);
+      map.delete(key - 4);
+    }
+  };
+  useKeys(); // the compiler also allocates
+  collectGarbage();
+  const before = heapBytes();
+  useKeys();
+  collectGarbage({ type: 'minor' });
+  const bytesPerKey = (process.memoryUsage().heapUsed - before) / count;
+  assert.ok(bytesPerKey < 10, `each entry left ${bytesPerKey} bytes`);
+});
+
+test('a StringSet behaves like a Set, with no key, one and several', () => {
+  const keys = ['', 'a', 'b', 'c'.repeat(MAX_HASHED_LENGTH + 1)];
+  const change = fc.tuple(fc.constantFrom('add', 'delete'), fc.constantFrom(...keys));
+  const seen = (set: StringSet | Set<string>) => [set.size, [...set], keys.map((k) => set.has(k))];
+  fc.assert(
+    fc.property(fc.array(change), (changes) => {
+      const [set, model] = [new StringSet(), new Set<string>()];
+      for (const [method, key] of changes) {
+        set[method](key);
+        model[method](key);
+        assert.deepEqual(seen(set), seen(model));
+      }
+    }),
+  );
 });
