@@ -47,6 +47,8 @@ for (const folder of [FOLDER, ESM, COMMONJS]) {
 // The source of a program stays in memory. So a member's program omits the other commands, and
 // the packages that few members use are files of their own.
 const PACKAGES = { 'age-encryption': './age.cjs', yaml: './yaml.cjs' };
+// prom-client loads these at once, for features that raftkv does not use.
+const UNUSED = /node_modules.(@opentelemetry.api.|prom-client.lib.(cluster|pushgateway|summary))/;
 await buildProgram({ entryPoints: { age: 'age-encryption', yaml: 'yaml' } }, {});
 await buildProgram(
   {
@@ -85,10 +87,12 @@ await bundle({
 
 /** @param files the imports that become a `require` of another file in FOLDER */
 function buildProgram(options, files) {
-  const setup = (bundler) =>
+  const setup = (bundler) => {
     bundler.onResolve({ filter: /./ }, ({ path }) =>
       Object.hasOwn(files, path) ? { path: files[path], external: true } : undefined,
     );
+    bundler.onLoad({ filter: UNUSED }, () => ({ contents: '' }));
+  };
   return bundle({
     ...IMPORT_META,
     ...options,
