@@ -13,8 +13,6 @@ const BLOCK_BYTES = 64 * 1024;
 /** A block with less free space is not used again. */
 const MIN_LEFT_BYTES = 4 * 1024;
 const MAX_SPARE_BLOCKS = 16;
-/** Up to this size a loop is faster than `set`. The header blocks of most replies are so short. */
-const MAX_LOOP_BYTES = 8;
 
 /** Memory for frames. The bytes before `free` are in use. */
 interface Block {
@@ -71,9 +69,7 @@ export class Output {
 
   frame(type: number, flags: number, streamId: number, payload: Uint8Array): void {
     const block = this.header(type, flags, streamId, payload.length);
-    const { bytes, free } = block;
-    if (payload.length > MAX_LOOP_BYTES) bytes.set(payload, free);
-    else for (let i = 0; i < payload.length; i++) bytes[free + i] = payload[i] as number;
+    block.bytes.set(payload, block.free);
     block.free += payload.length;
   }
 
