@@ -1,13 +1,13 @@
 import { createRequire } from 'node:module';
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
-import { heapLimits } from '../config/heap.js';
+import { heapLimits, isHeapLarge } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
@@ -221,11 +221,9 @@ function tuneGarbageCollector(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
   // V8 alone would let the garbage grow beyond a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
-  // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
-  // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
-  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
-    setFlagsFromString('--heap-growing-percent=150');
-  }
+  // Collects garbage when the heap has 2.5 times its size after the last full collection. V8 would
+  // wait for up to 4 times that size.
+  if (isHeapLarge()) setFlagsFromString('--heap-growing-percent=150');
 }
 
 /** @throws Error if the library, or the optional dependency koffi, is missing */
@@ -247,12 +245,13 @@ const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
  * thread pool is used. See docs/decisions/0014.
  */
 function tuneMalloc(): void {
-  if (process.platform !== 'linux' || process.env['MALLOC_ARENA_MAX']) return;
+  const { MALLOC_ARENA_MAX, MALLOC_MMAP_THRESHOLD_, MALLOC_TRIM_THRESHOLD_ } = process.env;
+  if (process.platform !== 'linux' || MALLOC_ARENA_MAX) return;
   try {
     const mallopt = nativeFunction('libc.so.6', 'int mallopt(int, int)');
     mallopt(M_ARENA_MAX, 1);
-    mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
-    mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    if (!MALLOC_MMAP_THRESHOLD_) mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    if (!MALLOC_TRIM_THRESHOLD_) mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
   } catch {
     // Without koffi the member needs more memory. Other C libraries have no such setting.
   }

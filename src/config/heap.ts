@@ -1,4 +1,5 @@
 import { getHeapStatistics } from 'node:v8';
+import type { ResourceLimits } from 'node:worker_threads';
 
 const MIB = 2 ** 20;
 
@@ -48,6 +49,16 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
     /** Whether the container is full before V8 considers its heap to be so. */
     isContainerSmaller: restMib < heapMib,
   };
+}
+
+/** With a smaller heap limit, V8 is strict enough with garbage by itself. */
+export function isHeapLarge(): boolean {
+  return getHeapStatistics().heap_size_limit >= 2048 * MIB;
+}
+
+/** For the thread of an embedded member. Node.js 24 would take four times as much, for no speed. */
+export function threadLimits(): ResourceLimits {
+  return isHeapLarge() ? { maxYoungGenerationSizeMb: 3 * SEMI_SPACE_MIB } : {};
 }
 
 /** The limit of the cgroup of this process, in bytes. Infinity if there is none. */

@@ -3,6 +3,7 @@ import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Worker } from 'node:worker_threads';
 import { ConfigError } from '../config/errors.js';
+import { threadLimits } from '../config/heap.js';
 import { withParents } from '../lib/files.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -38,7 +39,7 @@ export class MemberThread {
       isTemporary,
       heapFlags,
     };
-    const worker = startThread(findProgram(), workerData);
+    const worker = startThread(findProgram(), { workerData, resourceLimits: threadLimits() });
     this.#worker = worker;
     /** Undefined while the thread has not said how it ends. */
     let failure: Error | null | undefined;

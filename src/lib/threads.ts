@@ -1,4 +1,4 @@
-import { Worker } from 'node:worker_threads';
+import { Worker, type WorkerOptions } from 'node:worker_threads';
 
 /** An option in NODE_OPTIONS that loads a module, with its value, which may have quotes. */
 const PRELOAD =
@@ -8,9 +8,12 @@ const PRELOAD =
  * Starts a thread without the modules that the process has preloaded: they would run again, and for
  * example open their port a second time. Only those of Yarn remain, which find its packages.
  */
-export function startThread(path: string, workerData?: unknown): Worker {
+export function startThread(
+  path: string,
+  options?: Pick<WorkerOptions, 'workerData' | 'resourceLimits'>,
+): Worker {
   const { NODE_OPTIONS: given = '' } = process.env;
   const NODE_OPTIONS = given.replace(PRELOAD, (option) => (option.includes('.pnp.') ? option : ''));
   // A thread cannot start with some arguments of the process, such as --input-type.
-  return new Worker(path, { workerData, execArgv: [], env: { ...process.env, NODE_OPTIONS } });
+  return new Worker(path, { ...options, execArgv: [], env: { ...process.env, NODE_OPTIONS } });
 }
