@@ -5,7 +5,7 @@ import { after, before, test } from 'node:test';
 import { messages } from '../wire/etcd-messages.js';
 import { framed, type Reply } from '../wire/grpc-connection.js';
 import { decode, encode, type Fields } from '../wire/protobuf.js';
-import { measureOwn } from './embedded.js';
+import { measureApplication, measureOwn } from './embedded.js';
 import { measureKeys } from './keys.js';
 import { rateOf, runLoad, summaryOf } from './load.js';
 import { measureLocks } from './locks.js';
@@ -160,6 +160,10 @@ test('measureLocks and measureEmbedded return rates', async () => {
   const own = await measureOwn(brief, 4_000);
   assert.equal(own.length, 6);
   for (const { perSecond } of own) assert.ok(perSecond > 0);
+});
+
+test('measureApplication reports memory', () => {
+  assert.match(measureApplication(20, 2), /[1-9]\d+ MB after the calls$/);
 });
 
 test('measureKeys returns durations', async () => {

@@ -1,3 +1,7 @@
+import { execFileSync } from 'node:child_process';
+import { mkdtempSync, rmSync } from 'node:fs';
+import { tmpdir } from 'node:os';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Etcd3 } from 'etcd3';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
@@ -17,6 +21,7 @@ const SHAPES = {
   1000: { connections: 10, inFlight: 100 },
 } as const;
 const RETRY_MS = 100;
+const APPLICATION = 'test/bench/application.js';
 
 /** Puts and linearizable gets per second with this many requests in flight. */
 export interface EmbeddedRow {
@@ -51,6 +56,18 @@ export async function measureOwn(
   } finally {
     await node?.close();
     await cluster.destroy();
+  }
+}
+
+/** The resident memory of a small application with a single member, in a process of its own. */
+export function measureApplication(calls: number, outstanding: number): string {
+  const dataDir = mkdtempSync(join(tmpdir(), 'raftkv-bench-'));
+  try {
+    const args = [APPLICATION, dataDir, String(calls), String(outstanding)];
+    const memory = execFileSync(process.execPath, args, { encoding: 'utf8' }).trim();
+    return `memory for ${calls} calls, ${outstanding} under way: ${memory}`;
+  } finally {
+    rmSync(dataDir, { recursive: true, force: true });
   }
 }
 

@@ -3,7 +3,7 @@ import { availableParallelism, cpus, loadavg, release, tmpdir, type } from 'node
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { etcdRelease, isInstalled, type Program } from '../cluster/harness.js';
-import { measureEmbedded } from './embedded.js';
+import { measureApplication, measureEmbedded } from './embedded.js';
 import { measureKeys } from './keys.js';
 import { measureLeases } from './leases.js';
 import { measureLocks } from './locks.js';
@@ -37,7 +37,7 @@ In place of that:
   --leases N       what so many leases cost
   --watches N      what so many watches cost
   --locks N        how often a lock changes hands among so many
-  --embedded       an application that is a member itself
+  --embedded       an application that is a member itself: its speed and its memory
 `;
 
 const { values } = parseArgs({
@@ -117,6 +117,7 @@ if (values.locks !== undefined) {
 
 if (values.embedded) {
   for (const row of await measureEmbedded(timing, programs.includes('etcd'))) console.log(row);
+  for (const outstanding of [1, 10]) console.log(measureApplication(100_000, outstanding));
   process.exit();
 }
 
