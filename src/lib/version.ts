@@ -4,10 +4,15 @@ export { COMMIT, VERSION };
 
 /** The lowest of several versions such as `1.10.0`. An invalid version counts as the lowest. */
 export function lowestVersion(versions: readonly [string, ...string[]]): string {
-  const numbers = (version: string) => /^\d+\.\d+\.\d+/.exec(version)?.[0] ?? '';
-  const isBelow = (one: string, other: string) =>
-    numbers(one).localeCompare(numbers(other), 'en', { numeric: true }) < 0;
   return versions.reduce((lowest, version) => (isBelow(version, lowest) ? version : lowest));
+}
+
+/** Avoids `localeCompare`, whose first call loads megabytes of collation data. */
+function isBelow(one: string, other: string): boolean {
+  const numbers = (version: string) =>
+    /^\d+\.\d+\.\d+/.exec(version)?.[0].split('.').map(Number) ?? [-1, -1, -1];
+  const differences = numbers(one).map((number, place) => number - numbers(other)[place]!);
+  return (differences.find((difference) => difference !== 0) ?? 0) < 0;
 }
 
 /** `3.7` for `3.7.0`. */
