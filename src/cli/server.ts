@@ -1,13 +1,13 @@
 import { createRequire } from 'node:module';
 import { PerformanceObserver } from 'node:perf_hooks';
-import { getHeapSpaceStatistics, setFlagsFromString } from 'node:v8';
+import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import { etcdVariables } from '../config/flags.js';
-import { heapLimits, isHeapLarge } from '../config/heap.js';
+import { heapLimits } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
@@ -111,7 +111,7 @@ async function serve(
   let onKeysRead!: () => void;
   const keysRead = new Promise<void>((resolve) => (onKeysRead = resolve));
   const stopSignal = keysRead.then(() => waitForSignal(logger));
-  limitYoungGeneration();
+  const onStarted = limitYoungGeneration();
 
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
   if (etcdVariables.length > 0) {
@@ -165,6 +165,7 @@ async function serve(
     return OK;
   }
   tuneGarbageCollector();
+  onStarted?.();
   reportReady();
 
   process.on('SIGHUP', () => server.reopenFiles());
@@ -221,9 +222,11 @@ function tuneGarbageCollector(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
   // V8 alone would let the garbage grow beyond a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
-  // Collects garbage when the heap has 2.5 times its size after the last full collection. V8 would
-  // wait for up to 4 times that size.
-  if (isHeapLarge()) setFlagsFromString('--heap-growing-percent=150');
+  // Collects garbage when the heap has 2.1 times its size after the last full collection. With a
+  // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
+  if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
+    setFlagsFromString('--heap-growing-percent=110');
+  }
 }
 
 /** @throws Error if the library, or the optional dependency koffi, is missing */
@@ -240,18 +243,20 @@ const M_ARENA_MAX = -8;
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
 
 /**
- * Saves about as much memory as `MALLOC_ARENA_MAX=1`. Later threads get no arenas of their own, and
+ * Has most of the effect of `MALLOC_ARENA_MAX=1`. Later threads get no arenas of their own, and
  * those that exist already do not keep the large batches of LevelDB. Must be called before the
  * thread pool is used. See docs/decisions/0014.
  */
 function tuneMalloc(): void {
-  const { MALLOC_ARENA_MAX, MALLOC_MMAP_THRESHOLD_, MALLOC_TRIM_THRESHOLD_ } = process.env;
-  if (process.platform !== 'linux' || MALLOC_ARENA_MAX) return;
+  const isTunedByUser = Object.entries(process.env).some(([name, value]) =>
+    /^(MALLOC_(ARENA|MMAP|TRIM)\w+=.|GLIBC_TUNABLES=.*malloc)/.test(`${name}=${value}`),
+  );
+  if (process.platform !== 'linux' || isTunedByUser) return;
   try {
     const mallopt = nativeFunction('libc.so.6', 'int mallopt(int, int)');
     mallopt(M_ARENA_MAX, 1);
-    if (!MALLOC_MMAP_THRESHOLD_) mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
-    if (!MALLOC_TRIM_THRESHOLD_) mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
   } catch {
     // Without koffi the member needs more memory. Other C libraries have no such setting.
   }
@@ -259,27 +264,41 @@ function tuneMalloc(): void {
 
 /** V8 doubles a semi-space, so it stops at 8 MiB. */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
+/** If collections are further apart, a larger young generation saves no time. */
+const IDLE_COLLECTION_MS = 2_000;
 
 /**
- * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. V8 also
- * shrinks the space, and then it may grow again. On Node.js 20 it costs too much speed. See
- * docs/decisions/0014.
+ * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. Below
+ * that size the space grows only in a busy member: V8 would double it for the objects of the start.
+ * On Node.js 20 the limit costs too much speed. See docs/decisions/0014.
+ *
+ * @returns a function to call when the member has started
  */
-function limitYoungGeneration(): void {
-  if (process.versions.node.startsWith('20.')) return;
+function limitYoungGeneration(): (() => void) | null {
+  if (process.versions.node.startsWith('20.')) return null;
   const { NODE_OPTIONS } = process.env;
-  if (/semi[-_]space/.test([NODE_OPTIONS, ...process.execArgv].join(' '))) return;
-  let wasLarge = false;
+  if (/semi[-_]space/.test([NODE_OPTIONS, ...process.execArgv].join(' '))) return null;
+  let factor = 2;
+  let collectedAt = performance.now();
   const adjust = (): void => {
     const isLarge = getHeapSpaceStatistics().some(
       ({ space_name: name, space_used_size: used, space_available_size: available }) =>
         name === 'new_space' && used + available > LARGE_SEMI_SPACE_BYTES,
     );
-    if (isLarge !== wasLarge) setFlagsFromString(`--semi-space-growth-factor=${isLarge ? 1 : 2}`);
-    wasLarge = isLarge;
+    const isIdle = performance.now() - collectedAt > IDLE_COLLECTION_MS;
+    const wanted = isLarge || isIdle ? 1 : 2;
+    if (wanted !== factor) setFlagsFromString(`--semi-space-growth-factor=${wanted}`);
+    factor = wanted;
   };
   adjust();
-  new PerformanceObserver(adjust).observe({ type: 'gc' });
+  new PerformanceObserver(() => {
+    adjust();
+    collectedAt = performance.now();
+  }).observe({ type: 'gc' });
+  return () => {
+    collectedAt = -Infinity;
+    adjust();
+  };
 }
 
 function exitCodeOf(error: Error): number {

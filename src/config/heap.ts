@@ -1,3 +1,4 @@
+import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import type { ResourceLimits } from 'node:worker_threads';
 
@@ -51,14 +52,16 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
   };
 }
 
-/** With a smaller heap limit, V8 is strict enough with garbage by itself. */
-export function isHeapLarge(): boolean {
-  return getHeapStatistics().heap_size_limit >= 2048 * MIB;
-}
+/** With less memory, Node.js may choose a smaller semi-space than SEMI_SPACE_MIB by itself. */
+const LARGE_MACHINE_BYTES = 4096 * MIB;
 
-/** For the thread of an embedded member. Node.js 24 would take four times as much, for no speed. */
+/**
+ * The limits for the thread of an embedded member. Node.js 24 would give it a young generation of
+ * four times this size, which does not make it faster. `--max-semi-space-size` has priority.
+ */
 export function threadLimits(): ResourceLimits {
-  return isHeapLarge() ? { maxYoungGenerationSizeMb: 3 * SEMI_SPACE_MIB } : {};
+  const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;
+  return isLarge ? { maxYoungGenerationSizeMb: 3 * SEMI_SPACE_MIB } : {};
 }
 
 /** The limit of the cgroup of this process, in bytes. Infinity if there is none. */

@@ -36,7 +36,7 @@ export class MemberAuth implements AuthApi {
     return this.tokens.listen(listener);
   }
 
-  /** Hot: each call asks, so it looks at each entry at most once. */
+  /** Hot path of every call, so it looks at each entry at most once. */
   get isBehind(): boolean {
     const { consensus, lastApplied } = this.context;
     if (!consensus.isLeader) return false;

@@ -192,7 +192,7 @@ export function isHigherTermOfRemovedPeer(
  * that arrive meanwhile share the next one.
  */
 export const MAX_READ_ROUNDS = 4;
-/** The reads of a round end in one turn of the event loop. Further ones wait for the next round. */
+/** Limits the reads of a round, because they all end in one turn of the event loop. */
 export const MAX_READS_PER_ROUND = 20_000;
 
 /**

@@ -1,7 +1,12 @@
 // Applications that block their event loops, in real processes and with the default timeouts.
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { totalmem } from 'node:os';
 import { afterEach, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { Worker } from 'node:worker_threads';
+import { containerLimit } from '../../src/config/heap.js';
+import { startNode } from '../../src/index.js';
 import { until } from '../until.js';
 import { Application, startApplications, withFirst } from './applications.js';
 import { cleanUp, folder, freeUrl, plan } from './support.js';
@@ -88,4 +93,13 @@ test('the limits of the member follow the flags for the heap', async () => {
   const metrics = await (await fetch(`${url}/metrics`)).text();
   const limit = /^raftkv_client_memory_limit_bytes (.*)$/m.exec(metrics)?.[1];
   assert.equal(Number(limit), 50 * 2 ** 20);
+});
+
+test('the thread of the member has a small young generation on a large machine', async (t) => {
+  if (Math.min(totalmem(), containerLimit()) < 2 ** 32) return t.skip('needs 4 GiB of memory');
+  const started = once(process, 'worker') as Promise<[Worker]>;
+  const node = await startNode({ dataDir: folder() });
+  const [{ resourceLimits }] = await started;
+  await node.close();
+  assert.equal(resourceLimits?.maxYoungGenerationSizeMb, 48);
 });

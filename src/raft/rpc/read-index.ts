@@ -18,6 +18,7 @@ export function beginReadRound(raft: Raft): void {
   raft.readRounds.begin(raft.readIndex, confirmOrWaitOn(raft, reads));
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
+  // More reads may wait, and a single voter gets no reply that would begin their round.
   if (reads.length === MAX_READS_PER_ROUND) raft.scheduleTurn();
 }
 
