@@ -42,8 +42,8 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
   const restMib = containerMib - OUTSIDE_HEAP_MIB;
   const mib = Math.min(heapMib, Math.max(HEAP_PART * restMib, LEAST_HEAP_PART * containerMib));
   return {
-    keyBytes: KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB,
-    clientBytes: CLIENT_MEMORY_PART * mib * MIB,
+    keyBytes: Math.floor(KEY_MEMORY_PART * (mib - PROGRAM_MIB) * MIB),
+    clientBytes: Math.floor(CLIENT_MEMORY_PART * mib * MIB),
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),
     /** The factor for the limits of caches and queues, at most 1. */
     bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),

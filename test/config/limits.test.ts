@@ -143,6 +143,7 @@ test('the limits of memory follow a small container, and otherwise the heap', ()
   const small = heapLimits(MIN_CONTAINER_BYTES, heapMib);
   const free = heapLimits(Infinity, heapMib);
   assert.equal(Math.floor(small.keyBytes / MIB), 19);
+  assert.ok(Number.isInteger(small.keyBytes));
   assert.ok(small.clientBytes < free.clientBytes && small.bufferScale < free.bufferScale);
   assert.deepEqual(heapLimits(2048 * MIB, heapMib), free);
   assert.deepEqual(heapLimits(64 * MIB, heapMib), small);
