@@ -402,8 +402,9 @@ export class KvStateMachine {
     try {
       await this.#store.write(joined(batch.writes, others, [stateWrite(state)]));
     } catch (error) {
-      this.#failure ??= asError(error);
-      throw this.#onDamage(asError(error));
+      const reported = this.#onDamage(asError(error));
+      this.#failure ??= reported;
+      throw reported;
     }
     this.#flushedIndex = state.appliedIndex;
     this.#mvcc.records.flushed(batch);

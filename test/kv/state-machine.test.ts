@@ -96,6 +96,15 @@ test('rejects all calls after a failed flush', async () => {
   assert.throws(() => driver.put('a', '2'), /no space left/);
 });
 
+test('after a flush has found damage, all calls get the error that was reported', async () => {
+  const { store } = await Driver.start();
+  const reported = new Error('start the member again');
+  const machine = await KvStateMachine.open(store, { onDamage: () => reported });
+  store.failure = new Error('a value is damaged');
+  await assert.rejects(machine.flush(), reported);
+  await assert.rejects(machine.flush(), reported);
+});
+
 test('rejects all calls after close', async () => {
   const driver = await Driver.start();
   driver.machine.close();
