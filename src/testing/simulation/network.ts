@@ -191,7 +191,8 @@ export class Network {
           call.isLost = true;
           return;
         }
-        if (!isConnected) observer?.onRequest(from, rpc, args);
+        // Once the sender has ended, its disk may have been replaced, and says nothing about this.
+        if (!isConnected && from.runs(boot)) observer?.onRequest(from, rpc, args);
         this.#receive(call, decodeArgs(rpc, Buffer.from(bytes))).catch((cause: unknown) => {
           scheduler.fail(
             new Error(`${to.name} threw in ${rpc}, which must never reject`, { cause }),
