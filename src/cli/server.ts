@@ -222,10 +222,10 @@ function tuneGarbageCollector(): void {
   setFlagsFromString('--no-allocation-site-pretenuring');
   // V8 alone would let the garbage grow beyond a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
-  // Collects garbage when the heap has 2.1 times its size after the last full collection. With a
+  // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
   // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
   if (getHeapStatistics().heap_size_limit >= 2 * 2 ** 30) {
-    setFlagsFromString('--heap-growing-percent=110');
+    setFlagsFromString('--heap-growing-percent=150');
   }
 }
 
