@@ -10,8 +10,7 @@ const FLUSH_POLL_MS = 100;
  * FLUSH_BYTES.
  */
 export const FLUSH_INTERVAL_MS = 500;
-/** Small, because a batch is in memory several times while it is written. */
-const FLUSH_BYTES = 512 * 1024;
+const FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
