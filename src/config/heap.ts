@@ -57,7 +57,7 @@ const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
  * The limits for the thread of an embedded member. Node.js 24 would give it a young generation of
- * four times this size, which does not make it faster. `--max-semi-space-size` has priority.
+ * four times this size, which does not make it faster.
  */
 export function threadLimits(): ResourceLimits {
   const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;

@@ -77,15 +77,18 @@ export function warningIfIgnored({ clock, deadlines }: Context): RunStoppable {
     );
   };
   return async (what, signal, work) => {
-    let id = 0;
+    let deadlineId = 0;
     const removeListener = onAbort(signal, () => {
-      id = deadlines.add({ deadline: clock.now() + SLOW_STOP_MS, onDeadline: () => warn(what) });
+      deadlineId = deadlines.add({
+        deadline: clock.now() + SLOW_STOP_MS,
+        onDeadline: () => warn(what),
+      });
     });
     try {
       await work();
     } finally {
       removeListener();
-      deadlines.delete(id);
+      deadlines.delete(deadlineId);
     }
   };
 }
