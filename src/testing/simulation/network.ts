@@ -170,7 +170,8 @@ export class Network {
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
     // The first message is sent when both ends have accepted the connection.
-    const isConnected = this.#connections.has(connectionOf(from, boot, to));
+    const isConnected =
+      !this.#incarnations.has(from) || this.#connections.has(connectionOf(from, boot, to));
     if (isConnected) observer?.onRequest(from, rpc, args);
     if (scheduler.tracing) scheduler.note(`${from.name} -> ${to.name} ${rpc} ${brief(args)}`);
     const bytes = encodeArgs(rpc, args);
@@ -187,12 +188,12 @@ export class Network {
         // the leader does not change after the repair, so the message is dropped.
         const isFromBeforeHealing = rpc === 'timeoutNow' && links.repairs !== repairs;
         const isRefused = endpoint.handler === null || accepts?.(from, to) === false;
-        if (isFromBeforeHealing || isRefused || !this.#connect(from, boot, to)) {
+        const wasNeverSent = !isConnected && !from.runs(boot);
+        if (isFromBeforeHealing || isRefused || wasNeverSent || !this.#connect(from, boot, to)) {
           call.isLost = true;
           return;
         }
-        // Once the sender has ended, its disk may have been replaced, and says nothing about this.
-        if (!isConnected && from.runs(boot)) observer?.onRequest(from, rpc, args);
+        if (!isConnected) observer?.onRequest(from, rpc, args);
         this.#receive(call, decodeArgs(rpc, Buffer.from(bytes))).catch((cause: unknown) => {
           scheduler.fail(
             new Error(`${to.name} threw in ${rpc}, which must never reject`, { cause }),
