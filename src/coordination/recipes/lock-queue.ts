@@ -24,7 +24,7 @@ export interface QueueStore {
   /**
    * The keys that block a key with this create revision, the newest first. Without this method
    * every older key with the prefix does, as in etcd.
-   * @param found some of the older keys with the prefix: as many as there are permits, or all
+   * @param found some of the older keys with the prefix: at least one for each permit, or all
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
   /**
@@ -61,6 +61,8 @@ export function exclusive(name: Bytes): QueueRules {
 export interface QueuedKey {
   readonly key: Buffer;
   readonly createRevision: number;
+  /** With one permit: the key that blocked it when it was created, if that is known. */
+  readonly previous?: KeyValue | undefined;
 }
 
 /** The position of a key at `revision`. */
@@ -89,10 +91,12 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
+  // One of them can be the new key.
+  const newest = readKeys(rule, { sortOrder: 'DESCEND', limit: rule.permits + 1 });
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
-    success: [opPut(key, value, { lease }), oldest, ...also],
+    success: [opPut(key, value, { lease }), newest, ...also],
     failure: [opGet(key), oldest],
   });
   const found = succeeded ? null : (kvsOf(responses[0])[0] ?? null);
@@ -100,7 +104,9 @@ export async function enqueue(
   const createRevision = found?.createRevision ?? revision;
   const older = kvsOf(responses[1]).filter((kv) => kv.createRevision < createRevision);
   const blockers = store.blockers ? await store.blockers(older, createRevision) : older;
-  return { key, createRevision, isOwner: blockers.length < rule.permits, revision, found };
+  const isOwner = blockers.length < rule.permits;
+  const previous = succeeded && rule.permits === 1 ? blockers[0] : undefined;
+  return { key, createRevision, previous, isOwner, revision, found };
 }
 
 /**
@@ -110,8 +116,9 @@ export async function enqueue(
 export async function waitForOwnership(
   store: QueueStore,
   rule: QueueRules,
-  { key, createRevision }: QueuedKey,
+  { key, createRevision, previous }: QueuedKey,
 ): Promise<number | null> {
+  if (previous) await untilReleased(store, rule, [previous], createRevision);
   const limit = rule.permits;
   const older = { sortOrder: 'DESCEND', limit, maxCreateRevision: createRevision - 1 } as const;
   for (;;) {
@@ -122,17 +129,27 @@ export async function waitForOwnership(
     if (!succeeded) return null;
     const newest = kvsOf(responses[0]);
     const found = store.blockers ? await store.blockers(newest, createRevision) : newest;
-    const [previous] = found;
-    if (previous === undefined || found.length < rule.permits) return header.revision;
-    const waitedFor = new Set(
-      (rule.permits === 1 ? [previous] : found).map((kv) => kv.key.toString('latin1')),
-    );
-    const range = rule.permits === 1 ? { key: previous.key } : prefixRange(rule.blockedBy);
-    await store.untilDeleted(range, header.revision + 1, (deleted) => {
-      waitedFor.delete(deleted.toString('latin1'));
-      return waitedFor.size < rule.permits;
-    });
+    if (found.length < rule.permits) return header.revision;
+    await untilReleased(store, rule, found, header.revision);
   }
+}
+
+/** @param blockers as they were at `revision`, the newest first */
+function untilReleased(
+  store: QueueStore,
+  { permits, blockedBy }: QueueRules,
+  blockers: readonly KeyValue[],
+  revision: number,
+): Promise<void> {
+  const previous = blockers[0]!;
+  const waitedFor = new Set(
+    (permits === 1 ? [previous] : blockers).map((kv) => kv.key.toString('latin1')),
+  );
+  const range = permits === 1 ? { key: previous.key } : prefixRange(blockedBy);
+  return store.untilDeleted(range, revision + 1, (deleted) => {
+    waitedFor.delete(deleted.toString('latin1'));
+    return waitedFor.size < permits;
+  });
 }
 
 /** Not with `keysOnly`: the response would not contain the leases. */
