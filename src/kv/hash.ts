@@ -1,4 +1,5 @@
 import { crc32 } from '../lib/crc32.js';
+import type { Slice } from '../lib/turn-scheduler.js';
 import { compacted, futureRevision } from './errors.js';
 import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
@@ -52,12 +53,13 @@ export class HashRead {
   }
 
   /**
-   * Reads at most `maxChanges` more changes. Null: call again. The result is returned once, and
-   * closes the read.
+   * Reads at most `maxChanges` more changes, and few after the end of `slice`. Null: call again.
+   * The result is returned once, and closes the read.
    */
-  step(maxChanges: number): KeySpaceHash | null {
+  step(maxChanges: number, slice?: Slice): KeySpaceHash | null {
     if (!this.#isOpen) throw new Error('the hash is complete or closed');
-    const budget = new StepBudget(maxChanges);
+    const budget = new StepBudget(0);
+    budget.renew(maxChanges, slice);
     const from = this.#next;
     this.#next = null;
     if (from !== null) {

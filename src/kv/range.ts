@@ -1,3 +1,4 @@
+import type { Slice } from '../lib/turn-scheduler.js';
 import {
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
@@ -32,12 +33,12 @@ const ENCODE_AFTER_KEYS = 3000;
  */
 export interface SteppedRange {
   /**
-   * Reads at most `maxKeys` more keys. Null: call again. The result is returned once, and closes
-   * the range.
+   * Reads at most `maxKeys` more keys, and few after the end of `slice`. Null: call again. The
+   * result is returned once, and closes the range.
    *
    * @throws KvError
    */
-  step(maxKeys: number): KvResult | null;
+  step(maxKeys: number, slice?: Slice): KvResult | null;
   /** Bytes that were read so far. The partial result is not larger. */
   readonly readBytes?: number;
   /** Cancels the range. Does nothing if it has ended. */
@@ -66,9 +67,9 @@ export class PinnedRead implements SteppedRange {
     return this.budget.spentBytes;
   }
 
-  step(maxKeys: number): KvResult | null {
+  step(maxKeys: number, slice?: Slice): KvResult | null {
     if (this.#pinned === null) throw new Error('the range is complete or closed');
-    this.budget.renew(READS_PER_KEY * maxKeys, READ_STEP_BYTES);
+    this.budget.renew(READS_PER_KEY * maxKeys, slice, READ_STEP_BYTES);
     const { done, value } = this.steps.next();
     if (done !== true) return null;
     this.close();

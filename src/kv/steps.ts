@@ -1,3 +1,5 @@
+import { ENDLESS } from '../lib/turn-scheduler.js';
+
 /**
  * Work that is done in steps, so that it does not block the event loop. It yields at the end of
  * each step. Reads must not depend on the number of steps, and neither must the result of a
@@ -12,6 +14,7 @@ export const STEP_BYTES = 4 * 1024 * 1024;
 export class StepBudget {
   #keysLeft: number;
   #bytesLeft = STEP_BYTES;
+  #slice = ENDLESS;
   /** Bytes of all steps. Those of a command must be the same on all members: they can reject it. */
   spentBytes = 0;
 
@@ -23,8 +26,14 @@ export class StepBudget {
     return this.#keysLeft <= 0 || this.#bytesLeft <= 0;
   }
 
-  /** Begins the next step. */
-  renew(maxKeys: number, maxBytes = STEP_BYTES): void {
+  /**
+   * Begins the next step.
+   *
+   * @param slice ends the step early. A value can take milliseconds on a slow disk, or while V8
+   *   makes each new buffer pay for a part of a garbage collection
+   */
+  renew(maxKeys: number, slice = ENDLESS, maxBytes = STEP_BYTES): void {
+    this.#slice = slice;
     this.#keysLeft = maxKeys;
     this.#bytesLeft = maxBytes;
   }
@@ -34,6 +43,8 @@ export class StepBudget {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
     this.spentBytes += bytes;
+    // A key without its value takes little longer than a reading of the clock.
+    if (bytes > 0 && this.#slice.isOver) this.#keysLeft = 0;
   }
 }
 

@@ -27,6 +27,17 @@ export interface Slice {
 /** For work that no scheduler interrupts. */
 export const ENDLESS: Slice = { isOver: false };
 
+class Deadline implements Slice {
+  constructor(
+    private readonly clock: Pick<Clock, 'now'>,
+    private readonly end: number,
+  ) {}
+
+  get isOver(): boolean {
+    return this.clock.now() >= this.end;
+  }
+}
+
 class Lane extends FairQueue<{ readonly owner: Owner; readonly task: Task }> {
   isRunning = false;
   #untimed = 0;
@@ -78,6 +89,11 @@ export class TurnScheduler implements Slice {
 
   get isOver(): boolean {
     return this.#sliceEnd !== null && this.clock.now() >= this.#sliceEnd;
+  }
+
+  /** The time of a whole turn from now on, for a step that must progress also in full turns. */
+  wholeTurn(): Slice {
+    return new Deadline(this.clock, this.clock.now() + TURN_MS);
   }
 
   /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */

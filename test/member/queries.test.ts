@@ -2,11 +2,14 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { Mvcc } from '../../src/kv/mvcc.js';
+import type { KvResult } from '../../src/kv/results.js';
+import { RevisionStore } from '../../src/kv/revision-store.js';
 import type { Owner } from '../../src/lib/fair-queue.js';
 import { SLICE_MS, TURN_MS } from '../../src/lib/turn-scheduler.js';
+import { promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
 import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/requests/reads.js';
-import { TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { RangeResponse, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { type CallBudget, MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { settle } from '../manual-clock.js';
@@ -158,6 +161,40 @@ test('spreads many lists over turns, and neither a read of one key nor another c
   await until('all are answered', () => answers.length === 102);
   assert.equal(answers.indexOf('key'), TURN_MS);
   assert.equal(answers.indexOf('other'), TURN_MS + 1 + SLICE_MS);
+});
+
+test('a long read ends its step when its values have taken the time of a turn', async (t) => {
+  const { member, clock } = await startLeader(t);
+  const keys = 3 * STEP_KEYS;
+  const success = Array.from({ length: keys }, (_, i) => putOperation(`k${i}`));
+  await write(member, CommandKind.txn, TxnRequest.encode({ success }));
+  const valueMs = 1 / 4;
+  const turnsMs: number[] = [];
+  let turnMs = 0;
+  for (const name of ['read', 'readOnce'] as const) {
+    const read = Reflect.get(RevisionStore.prototype, name);
+    t.mock.method(
+      RevisionStore.prototype,
+      name,
+      function (this: RevisionStore, main: number, sub: number) {
+        if (turnMs === 0) {
+          queueMicrotask(() => {
+            turnsMs.push(turnMs);
+            turnMs = 0;
+          });
+        }
+        turnMs += valueMs;
+        clock.jump(valueMs);
+        return read.call(this, main, sub);
+      },
+    );
+  }
+  await member.hashKV(0);
+  assert.equal(Math.max(...turnsMs.splice(0)), TURN_MS);
+  const { body } = await promised<KvResult>((done) => member.range(ALL, {}, done));
+  assert.equal(RangeResponse.decode(body).kvs.length, keys);
+  // The first step of a range has no time limit.
+  assert.equal(Math.max(...turnsMs.slice(1)), TURN_MS);
 });
 
 test('the long reads of one connection leave a place for another', async (t) => {

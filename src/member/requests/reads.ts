@@ -8,7 +8,7 @@ import { isSerializableTxn } from '../../kv/txn.js';
 import { asError } from '../../lib/errors.js';
 import { FairQueue } from '../../lib/fair-queue.js';
 import { MAX_WAITING_REQUESTS } from '../../lib/limits.js';
-import type { Task, TurnScheduler, WorkClass } from '../../lib/turn-scheduler.js';
+import type { Slice, Task, TurnScheduler, WorkClass } from '../../lib/turn-scheduler.js';
 import { FairLimit } from '../../lib/usage.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
@@ -103,7 +103,7 @@ export const STEP_KEYS = 1000;
 
 /** A read that is done in steps. */
 interface SteppedRead<T> {
-  step(maxKeys: number): T | null;
+  step(maxKeys: number, slice?: Slice): T | null;
   readonly readBytes?: number;
   close(): void;
 }
@@ -237,7 +237,10 @@ export class Queries {
     });
   }
 
-  /** Most reads need no other step. Discards the result when there is no room for it. */
+  /**
+   * Most reads need no other step. Discards the result when there is no room for it. This step has
+   * no time limit: after a pause, a small read would have to wait for the long ones.
+   */
   #firstStep(
     call: RequestContext,
     workClass: WorkClass,
@@ -316,7 +319,7 @@ function stepThrough<T>(
   const resume = (): void => scheduler.defer('reads', budget.owner, step);
   const step: Task = () => {
     if (budget.isCancelled) read.close();
-    const result = budget.isCancelled ? undefined : stepped(read, done);
+    const result = budget.isCancelled ? undefined : stepped(read, done, scheduler.wholeTurn());
     if (result === null) return place.mayGoOn(read.readBytes ?? 0, resume);
     place.leave();
     if (result !== undefined) done(null, result);
@@ -342,9 +345,9 @@ function opened<T>(
 /**
  * Null if the read needs more steps; undefined if it failed. Then `done` was called with the error.
  */
-function stepped<T>(read: SteppedRead<T>, done: Done<never>): T | null | undefined {
+function stepped<T>(read: SteppedRead<T>, done: Done<never>, slice?: Slice): T | null | undefined {
   try {
-    return read.step(STEP_KEYS);
+    return read.step(STEP_KEYS, slice);
   } catch (error) {
     read.close();
     done(asError(error));
