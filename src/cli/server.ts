@@ -239,8 +239,10 @@ function nativeFunction(library: string, declaration: string) {
 const M_TRIM_THRESHOLD = -1;
 const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
-/** glibc returns larger blocks of free memory to the system. By itself it keeps up to 64 MiB. */
+/** glibc returns a larger allocation to the system when it is freed. */
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
+/** Free memory at the end of an arena. With less, each list must get new pages from the system. */
+const MAX_KEPT_END_BYTES = 8 * 2 ** 20;
 
 /**
  * Has most of the effect of `MALLOC_ARENA_MAX=1`. Later threads get no arenas of their own, and
@@ -256,7 +258,7 @@ function tuneMalloc(): void {
     const mallopt = nativeFunction('libc.so.6', 'int mallopt(int, int)');
     mallopt(M_ARENA_MAX, 1);
     mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
-    mallopt(M_TRIM_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
+    mallopt(M_TRIM_THRESHOLD, MAX_KEPT_END_BYTES);
   } catch {
     // Without koffi the member needs more memory. Other C libraries have no such setting.
   }

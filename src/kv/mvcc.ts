@@ -1,3 +1,4 @@
+import { BufferPool } from '../lib/buffer-pool.js';
 import { asKvError } from './errors.js';
 import type { KeyString } from './key.js';
 import { KeyHistory, type KeyIndex } from './key-index.js';
@@ -6,6 +7,9 @@ import type { ApplyOutcome } from './results.js';
 import { encodeDeletion, type RevisionStore, storedBytes } from './revision-store.js';
 import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
+
+/** A record stays in memory until it is flushed. */
+const recordPool = new BufferPool();
 
 /** The revision of an empty store. */
 export const FIRST_REVISION = 1;
@@ -91,7 +95,7 @@ export class Mvcc {
     const isLive = history?.isLive === true;
     const create = isLive ? history.create(history.newest) : main;
     const version = isLive ? history.version(history.newest) + 1 : 1;
-    const record = encodeKeyValue(key, create, main, version, value, lease);
+    const record = encodeKeyValue(key, create, main, version, value, lease, recordPool);
     const bytes = storedBytes(record);
     if (history === undefined) {
       this.index.insert(key, new KeyHistory(main, sub, create, version, bytes));

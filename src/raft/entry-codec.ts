@@ -1,3 +1,4 @@
+import { BufferPool } from '../lib/buffer-pool.js';
 import { crc32 } from '../lib/crc32.js';
 import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
@@ -52,7 +53,7 @@ export function makeEntry(
   configuration: Configuration | null = null,
 ): LogEntry {
   const prefix = configuration ? encodeConfiguration(configuration) : NO_BYTES;
-  const record = allocateRecord(RECORD_HEADER_BYTES + prefix.length + payload.length);
+  const record = pool.allocUnsafe(RECORD_HEADER_BYTES + prefix.length + payload.length);
   record.writeUInt32BE(prefix.length + payload.length, 0);
   writeUInt53BE(record, index, 8);
   if (configuration) record[KIND_OFFSET] = configuration.outgoingVoters ? JOINT_CHANGE : CHANGE;
@@ -64,25 +65,7 @@ export function makeEntry(
 }
 
 const NO_BYTES = Buffer.alloc(0);
-const POOL_BYTES = 64 * 1024;
-let pool = NO_BYTES;
-/** Bytes of the pool that records use. */
-let usedBytes = 0;
-
-/**
- * Records share memory only with their neighbours in the log, which are released at about the same
- * time. In the pool of Node.js, a record would keep the memory of requests and responses.
- */
-function allocateRecord(size: number): Buffer {
-  if (size > POOL_BYTES / 8) return Buffer.allocUnsafeSlow(size);
-  if (usedBytes + size > pool.length) {
-    pool = Buffer.allocUnsafeSlow(POOL_BYTES);
-    usedBytes = 0;
-  }
-  const start = usedBytes;
-  usedBytes += size;
-  return pool.subarray(start, usedBytes);
-}
+const pool = new BufferPool();
 
 /** A view may keep this many times its own size in memory. */
 const MAX_VIEW_OVERHEAD = 1.25;
@@ -92,7 +75,7 @@ export function detachedRecords(records: Buffer): Buffer {
   if (records.length === 0 || records.buffer.byteLength <= MAX_VIEW_OVERHEAD * records.length) {
     return records;
   }
-  const copy = allocateRecord(records.length);
+  const copy = pool.allocUnsafe(records.length);
   copy.set(records);
   return copy;
 }

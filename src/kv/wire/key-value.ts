@@ -1,3 +1,4 @@
+import type { BufferPool } from '../../lib/buffer-pool.js';
 import { EMPTY } from '../../rpc/message.js';
 import {
   bigVarintSize,
@@ -45,6 +46,7 @@ export function encodeKeyValue(
   version: number,
   value: Uint8Array,
   lease: bigint,
+  pool: Pick<BufferPool, 'allocUnsafe'> = Buffer,
 ): Buffer {
   let size = 2 + varintSize(key.length) + key.length + varintSize(modRevision);
   if (version > 0) {
@@ -52,7 +54,7 @@ export function encodeKeyValue(
     if (value.length > 0) size += delimitedSize(value.length);
     if (lease !== 0n) size += 1 + bigVarintSize(lease);
   }
-  const target = Buffer.allocUnsafe(size);
+  const target = pool.allocUnsafe(size);
   let position = 0;
   target[position++] = KEY;
   position = writeVarint(target, position, key.length);

@@ -10,7 +10,10 @@ const FLUSH_POLL_MS = 100;
  * FLUSH_BYTES.
  */
 export const FLUSH_INTERVAL_MS = 500;
-const FLUSH_BYTES = 4 * 1024 * 1024;
+/** Small, because records that wait for long become garbage that only a full collection frees. */
+const FLUSH_BYTES = 512 * 1024;
+/** In small batches, a compaction would rewrite the same chunks more often. */
+const COMPACTION_FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
@@ -52,7 +55,8 @@ export class Flusher {
       const isDue = hasChanges && clock.now() - flushedAt >= flushIntervalMs;
       // A compaction that removes nothing is also flushed, since its callers wait for that.
       const isCompacted = compaction.finished > compaction.flushed;
-      if (!isDue && pendingBytes < FLUSH_BYTES && !isCompacted) continue;
+      const isFull = pendingBytes >= (hasHistoryLeft ? COMPACTION_FLUSH_BYTES : FLUSH_BYTES);
+      if (!isDue && !isFull && !isCompacted) continue;
       await this.applier.flush();
       flushedAt = clock.now();
     }

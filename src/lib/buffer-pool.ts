@@ -1,0 +1,22 @@
+const BLOCK_BYTES = 64 * 1024;
+
+/**
+ * Memory for buffers that outlive their request, and are released in about the order of their
+ * creation. In the pool of Node.js, each would keep the memory of requests and responses.
+ */
+export class BufferPool {
+  #block = Buffer.alloc(0);
+  #usedBytes = 0;
+
+  /** The buffer is not initialized. */
+  allocUnsafe(size: number): Buffer {
+    if (size > BLOCK_BYTES / 8) return Buffer.allocUnsafeSlow(size);
+    if (this.#usedBytes + size > this.#block.length) {
+      this.#block = Buffer.allocUnsafeSlow(BLOCK_BYTES);
+      this.#usedBytes = 0;
+    }
+    const start = this.#usedBytes;
+    this.#usedBytes += size;
+    return this.#block.subarray(start, this.#usedBytes);
+  }
+}
