@@ -241,7 +241,7 @@ const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
 /** glibc returns a larger allocation to the system when it is freed. */
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
-/** Free memory at the end of an arena. With less, each list must get new pages from the system. */
+/** Free memory at the end of an arena. With less, each large response causes page faults. */
 const MAX_KEPT_END_BYTES = 8 * 2 ** 20;
 
 /**

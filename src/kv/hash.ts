@@ -53,7 +53,7 @@ export class HashRead {
   }
 
   /**
-   * Reads at most `maxChanges` more changes, and few after the end of `slice`. Null: call again.
+   * Reads at most `maxChanges` more changes. Stops early when `slice` is over. Null: call again.
    * The result is returned once, and closes the read.
    */
   step(maxChanges: number, slice?: Slice): KeySpaceHash | null {

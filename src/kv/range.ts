@@ -33,7 +33,7 @@ const ENCODE_AFTER_KEYS = 3000;
  */
 export interface SteppedRange {
   /**
-   * Reads at most `maxKeys` more keys, and few after the end of `slice`. Null: call again. The
+   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Null: call again. The
    * result is returned once, and closes the range.
    *
    * @throws KvError

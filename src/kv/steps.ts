@@ -30,7 +30,7 @@ export class StepBudget {
    * Begins the next step.
    *
    * @param slice ends the step early. A value can take milliseconds on a slow disk, or while V8
-   *   makes each new buffer pay for a part of a garbage collection
+   *   does a part of a garbage collection for each new buffer
    */
   renew(maxKeys: number, slice = ENDLESS, maxBytes = STEP_BYTES): void {
     this.#slice = slice;
@@ -43,7 +43,7 @@ export class StepBudget {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
     this.spentBytes += bytes;
-    // A key without its value takes little longer than a reading of the clock.
+    // Visiting a key that is not returned takes little longer than reading the clock.
     if (bytes > 0 && this.#slice.isOver) this.#keysLeft = 0;
   }
 }

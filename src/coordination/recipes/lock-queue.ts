@@ -24,7 +24,7 @@ export interface QueueStore {
   /**
    * The keys that block a key with this create revision, the newest first. Without this method
    * every older key with the prefix does, as in etcd.
-   * @param found some of the older keys with the prefix: at least one for each permit, or all
+   * @param found some of the older keys with the prefix: as many as there are permits, or all
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
   /**
@@ -61,7 +61,7 @@ export function exclusive(name: Bytes): QueueRules {
 export interface QueuedKey {
   readonly key: Buffer;
   readonly createRevision: number;
-  /** With one permit: the key that blocked it when it was created, if that is known. */
+  /** The key before this one at `createRevision`, if `enqueue` has read it. */
   readonly previous?: KeyValue | undefined;
 }
 
@@ -91,12 +91,14 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
-  // One of them can be the new key.
-  const newest = readKeys(rule, { sortOrder: 'DESCEND', limit: rule.permits + 1 });
+  // If each older key blocks it, the previous one decides, and waitForOwnership need not find it.
+  const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
+  // The newest key is the new one, as long as `also` comes after this read.
+  const neighbours = readsPrevious ? readKeys(rule, { sortOrder: 'DESCEND', limit: 2 }) : oldest;
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
-    success: [opPut(key, value, { lease }), newest, ...also],
+    success: [opPut(key, value, { lease }), neighbours, ...also],
     failure: [opGet(key), oldest],
   });
   const found = succeeded ? null : (kvsOf(responses[0])[0] ?? null);
@@ -105,7 +107,7 @@ export async function enqueue(
   const older = kvsOf(responses[1]).filter((kv) => kv.createRevision < createRevision);
   const blockers = store.blockers ? await store.blockers(older, createRevision) : older;
   const isOwner = blockers.length < rule.permits;
-  const previous = succeeded && rule.permits === 1 ? blockers[0] : undefined;
+  const previous = succeeded && readsPrevious ? blockers[0] : undefined;
   return { key, createRevision, previous, isOwner, revision, found };
 }
 

@@ -239,7 +239,7 @@ export class Queries {
 
   /**
    * Most reads need no other step. Discards the result when there is no room for it. This step has
-   * no time limit: after a pause, a small read would have to wait for the long ones.
+   * no time limit. Otherwise a garbage collection could make a small read wait for the long ones.
    */
   #firstStep(
     call: RequestContext,
