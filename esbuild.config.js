@@ -31,6 +31,8 @@ const IMPORT_META = {
   banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
   define: { 'import.meta.url': 'importMetaUrl', 'import.meta.dirname': '__dirname' },
 };
+/** Node.js defines these with getters, which V8 would call at each use. */
+const READ_GLOBALS = 'const { Buffer, performance, process } = globalThis;';
 /** The files of all bundles, for their licences. */
 const sources = [];
 
@@ -95,6 +97,7 @@ function buildProgram(options, files) {
   };
   return bundle({
     ...IMPORT_META,
+    banner: { js: `${IMPORT_META.banner.js} ${READ_GLOBALS}` },
     ...options,
     plugins: [{ name: 'files', setup }],
     supported: { 'dynamic-import': false },
