@@ -20,8 +20,8 @@ const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
 /** A key is found in the index, and then read. */
 const READS_PER_KEY = 2;
 
-/** The bytes of one step. It takes less than a millisecond, for which other requests wait. */
-const READ_STEP_BYTES = 64 * 1024;
+/** The bytes of one step, for which other requests wait. More steps make a list slower. */
+const READ_STEP_BYTES = 128 * 1024;
 
 /** A large range encodes the keys that it has collected when they reach one of these limits. */
 const ENCODE_AFTER_BYTES = 2 * 1024 * 1024;
