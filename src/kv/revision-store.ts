@@ -43,6 +43,13 @@ export interface RecordTotals {
  */
 type Unflushed = Buffer | KeyString;
 
+/** Most revisions have one record. An array for it would add two objects to each write. */
+type UnflushedRevision = Unflushed | Unflushed[];
+
+function listOf(revision: UnflushedRevision = []): Unflushed[] {
+  return Array.isArray(revision) ? revision : [revision];
+}
+
 function recordOf(unflushed: Unflushed, main: number): Buffer {
   return typeof unflushed === 'string' ? encodeDeletion(unflushed, main) : unflushed;
 }
@@ -60,7 +67,7 @@ export interface RevisionBatch {
  * of the records.
  */
 function* changesOf(
-  revisions: readonly (readonly Unflushed[])[],
+  revisions: readonly UnflushedRevision[],
   from: number,
   removals: readonly Revision[],
 ): Iterable<StoredChange> {
@@ -68,7 +75,8 @@ function* changesOf(
   const removed = new Set(
     removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`),
   );
-  for (const [place, records] of revisions.entries()) {
+  for (let place = 0; place < revisions.length; place++) {
+    const records = listOf(revisions[place]);
     const main = from + place;
     for (let sub = 0; sub < records.length; sub++) {
       if (removed.size === 0 || !removed.has(`${main}.${sub}`)) {
@@ -91,7 +99,7 @@ export class RevisionStore implements RecordTotals {
   readonly #smallRecords: RevisionCache;
   readonly #largeRecords: RevisionCache;
   /** The records from revision #unflushedFrom on, by revision and then by sub-revision. */
-  #unflushed: Unflushed[][] = [];
+  #unflushed: UnflushedRevision[] = [];
   #unflushedFrom: number;
   /** The first revision that is not in any batch yet. */
   #untakenFrom: number;
@@ -162,8 +170,8 @@ export class RevisionStore implements RecordTotals {
   append(main: number, record: Unflushed, bytes: number): void {
     const position = main - this.#unflushedFrom;
     const records = this.#unflushed[position];
-    if (records === undefined) this.#unflushed[position] = [record];
-    else records.push(record);
+    if (Array.isArray(records)) records.push(record);
+    else this.#unflushed[position] = records === undefined ? record : [records, record];
     this.#untakenBytes += bytes;
     this.#bytes += bytes;
     this.#largestBytes = Math.max(this.#largestBytes, bytes);
@@ -178,13 +186,13 @@ export class RevisionStore implements RecordTotals {
    */
   find(main: number, sub: number): Buffer | null {
     if (main < this.#unflushedFrom) return this.#find(main, sub);
-    const record = this.#unflushed[main - this.#unflushedFrom]?.[sub];
+    const record = listOf(this.#unflushed[main - this.#unflushedFrom])[sub];
     return record === undefined ? null : recordOf(record, main);
   }
 
   /** Removes and returns the last record of the last revision, which must not be in a batch yet. */
   undo(main: number): Buffer {
-    const records = this.#unflushed[main - this.#unflushedFrom]!;
+    const records = listOf(this.#unflushed[main - this.#unflushedFrom]);
     const record = recordOf(records.pop()!, main);
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
@@ -267,11 +275,11 @@ export class RevisionStore implements RecordTotals {
   }
 
   #readUnflushed(main: number, sub: number): Buffer {
-    const record = this.#unflushed[main - this.#unflushedFrom]?.[sub];
-    if (record === undefined) {
+    const record = this.find(main, sub);
+    if (record === null) {
       throw new Error(`revision ${main}.${sub} is in the index but has no record`);
     }
-    return recordOf(record, main);
+    return record;
   }
 
   #load(main: number, sub: number): Buffer {

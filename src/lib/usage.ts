@@ -25,6 +25,12 @@ export class Usage {
     for (let whole = this.whole; whole; whole = whole.whole) whole.amount += amount;
   }
 
+  /** Subtracts what `FairLimit.take` has added. */
+  release(amount: number): void {
+    this.add(-amount);
+    if (this.amount === 0) this.remove();
+  }
+
   /** Call it when the amount is 0. Also removes a host and a user without other connections. */
   remove(): void {
     this.whole?.parts.delete(this.name);
@@ -78,15 +84,12 @@ export class FairLimit {
 
   /**
    * @param amount a positive integer
-   * @returns releases it. Must be called once
+   * @returns where it is counted. Its `release` must be called once, with this amount
    */
-  take(owner: Owner, amount: number): () => void {
+  take(owner: Owner, amount: number): Usage {
     const isCounted = this.usage.amount + amount > UNCOUNTED_PART * this.limit;
     const usage = isCounted ? this.usage.of(owner) : this.usage;
     usage.add(amount);
-    return () => {
-      usage.add(-amount);
-      if (usage.amount === 0) usage.remove();
-    };
+    return usage;
   }
 }

@@ -28,21 +28,42 @@ const KIND_OFFSET = 8;
 const CHANGE = 1;
 const JOINT_CHANGE = 2;
 
+/** Keeps no views: each takes 100 bytes, and the garbage collector would move thousands of them. */
 class EncodedEntry implements LogEntry {
+  readonly checksum: number;
+  readonly sizeBytes: number;
+  /** Private, so that an entry equals its copies. */
+  readonly #memory: ArrayBufferLike;
+  readonly #offset: number;
+
   constructor(
     readonly index: LogIndex,
     readonly term: Term,
     readonly configuration: Configuration | null,
-    readonly record: Buffer,
-  ) {}
+    record: Buffer,
+  ) {
+    this.checksum = record.readInt32BE(4);
+    this.sizeBytes = record.length;
+    this.#memory = record.buffer;
+    this.#offset = record.byteOffset;
+  }
 
-  /**
-   * Not stored: a view takes 100 bytes, and the log keeps thousands of entries that nobody reads
-   * again.
-   */
+  get memory(): ArrayBufferLike {
+    return this.#memory;
+  }
+
+  get offset(): number {
+    return this.#offset;
+  }
+
+  get record(): Buffer {
+    return Buffer.from(this.memory, this.offset, this.sizeBytes);
+  }
+
   get payload(): Buffer {
     const prefix = this.configuration ? encodeConfiguration(this.configuration) : NO_BYTES;
-    return this.record.subarray(RECORD_HEADER_BYTES + prefix.length);
+    const start = RECORD_HEADER_BYTES + prefix.length;
+    return Buffer.from(this.memory, this.offset + start, this.sizeBytes - start);
   }
 }
 
@@ -90,13 +111,25 @@ function encodeConfiguration({ voters, learners, outgoingVoters }: Configuration
   return bytes;
 }
 
-/** The records of consecutive entries, one after the other. */
-export function encodeRecords(entries: readonly LogEntry[]): Buffer {
-  return Buffer.concat(entries.map((entry) => entry.record));
+/** Views of the records, in order. Those that follow each other in memory share one. */
+export function recordViews(entries: readonly LogEntry[]): Buffer[] {
+  const views: Buffer[] = [];
+  for (let next = 0; next < entries.length;) {
+    const { memory, offset } = entries[next]!;
+    let end = offset;
+    for (let one = entries[next]; one?.memory === memory && one.offset === end;) {
+      end += one.sizeBytes;
+      one = entries.at(++next);
+    }
+    views.push(Buffer.from(memory, offset, end - offset));
+  }
+  return views;
 }
 
-export function recordChecksum({ record }: LogEntry): number {
-  return record.readUInt32BE(4);
+/** The records of consecutive entries, one after the other. The result must not be changed. */
+export function encodeRecords(entries: readonly LogEntry[]): Buffer {
+  const views = recordViews(entries);
+  return views.length === 1 ? views[0]! : Buffer.concat(views);
 }
 
 /**

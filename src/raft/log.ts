@@ -121,7 +121,7 @@ export class RaftLog {
           `index ${this.lastIndex})`,
       );
     }
-    this.#ends.push(this.#endAt(this.lastIndex) + entry.record.length);
+    this.#ends.push(this.#endAt(this.lastIndex) + entry.sizeBytes);
     this.#entries.push(entry);
     if (!entry.configuration) return;
     this.#changes.push(entry);
@@ -150,7 +150,7 @@ export class RaftLog {
     let end = start;
     let bytes = 0;
     while (end < this.#entries.length) {
-      const size = this.#entries[end]?.record.length ?? 0;
+      const size = this.#entries[end]?.sizeBytes ?? 0;
       if (end > start && bytes + size > maxBytes) break;
       bytes += size;
       end++;

@@ -28,6 +28,12 @@ export interface LogEntry {
    */
   readonly configuration: Configuration | null;
   readonly record: Buffer;
+  /** That of the record, as a signed integer: V8 stores that without an object. */
+  readonly checksum: number;
+  /** Where the record is. Cheaper than `record` and `payload`, which create a view each time. */
+  readonly memory: ArrayBufferLike;
+  readonly offset: number;
+  readonly sizeBytes: number;
 }
 
 /** Must be on disk before a member sends a vote or an acknowledgement (§5.1). */

@@ -30,7 +30,7 @@ import { answerReadIndex } from './rpc/read-index.js';
 import { answerRequestVote } from './rpc/request-vote.js';
 import { answerTimeoutNow, bestSuccessor, transferLeadership } from './rpc/timeout-now.js';
 import { RaftStatus } from './status.js';
-import type { ProposalOutcome } from './waiting-requests.js';
+import type { ProposalOutcome, WaitingRead } from './waiting-requests.js';
 
 export { hasQuorum, hasVote, voterSets } from './configuration.js';
 export { STALLED_AFTER } from './health.js';
@@ -129,7 +129,7 @@ export class RaftNode {
    * with null when no leader confirmed it in time. The index may not be committed yet, and a later
    * leader may have a shorter log. An entry of a later term includes those writes too.
    */
-  readIndex(deadline: number, done: (readIndex: LogIndex | null) => void): void {
+  readIndex(deadline: number, done: WaitingRead['done']): void {
     this.#raft.waiting.addRead({ deadline, done });
     if (this.#raft.stopped) this.#raft.waiting.failAll();
     else this.#raft.scheduleTurn();

@@ -1,6 +1,5 @@
 import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../lib/limits.js';
 import { OverloadedError, StoppedError } from './errors.js';
-import type { ReadIndexDone } from './leader-state.js';
 import type { LogIndex, Term } from './messages.js';
 
 /**
@@ -25,7 +24,8 @@ export interface WaitingProposal {
 
 export interface WaitingRead {
   readonly deadline: number;
-  readonly done: ReadIndexDone;
+  /** @param confirmedAt clock reading (ms). Given with an index, so that reads share one */
+  readonly done: (readIndex: LogIndex | null, confirmedAt?: number) => void;
 }
 
 /**

@@ -1,4 +1,4 @@
-import { decodeRecords, encodeRecords, recordChecksum } from '../raft/entry-codec.js';
+import { decodeRecords, encodeRecords } from '../raft/entry-codec.js';
 import { CorruptRecordError } from '../raft/errors.js';
 import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
@@ -140,13 +140,13 @@ export class RaftChunks {
     let begin = 0;
     let sizeBytes = 0;
     for (let end = 0; end <= entries.length; end++) {
-      const record = entries[end]?.record;
-      if (end > begin && (record === undefined || sizeBytes + record.length > MAX_CHUNK_BYTES)) {
+      const entry = entries.at(end);
+      if (end > begin && (entry === undefined || sizeBytes + entry.sizeBytes > MAX_CHUNK_BYTES)) {
         this.#put(entries.slice(begin, end));
         begin = end;
         sizeBytes = 0;
       }
-      sizeBytes += record?.length ?? 0;
+      sizeBytes += entry?.sizeBytes ?? 0;
     }
   }
 
@@ -157,8 +157,8 @@ export class RaftChunks {
 
   #add(entries: readonly LogEntry[]): void {
     const last = entries.at(-1)!;
-    const checksum = recordChecksum(last);
-    const sizeBytes = entries.reduce((sum, { record }) => sum + record.length, 0);
+    const { checksum } = last;
+    const sizeBytes = entries.reduce((sum, entry) => sum + entry.sizeBytes, 0);
     this.#chunks.push({ sizeBytes, first: entries[0]!.index, last: last.index, checksum });
     this.sum = (this.sum + checksum) >>> 0;
   }

@@ -263,7 +263,7 @@ export class RaftStoreOnDisk implements RaftStore {
     if (entries.length === 0) return this.#enqueue({ needsCheckpoint });
     this.#extendTo(entries);
     let sizeBytes = 0;
-    for (const entry of entries) sizeBytes += entry.record.length;
+    for (const entry of entries) sizeBytes += entry.sizeBytes;
     return this.#enqueue({ stage: () => this.#chunks.append(entries), sizeBytes, needsCheckpoint });
   }
 

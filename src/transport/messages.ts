@@ -1,5 +1,5 @@
 import { asError } from '../lib/errors.js';
-import { decodeRecords, detachedRecords } from '../raft/entry-codec.js';
+import { decodeRecords, detachedRecords, recordViews } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
 import { configurationFrom, isWellFormed } from '../raft/messages.js';
 import {
@@ -121,7 +121,7 @@ export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs
 
 /** AppendEntriesArgs in parts: the last field holds the entries, which are copied only once. */
 function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
-  const records = args.entries.map(({ record }) => record);
+  const records = recordViews(args.entries);
   const recordsBytes = records.reduce((sum, { length }) => sum + length, 0);
   const writer = new WireWriter();
   AppendEntriesArgs.write(writer, args);

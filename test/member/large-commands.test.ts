@@ -7,6 +7,7 @@ import { Applier } from '../../src/member/apply/applier.js';
 import type { KeySpace } from '../../src/member/member-disk.js';
 import { PendingProposals } from '../../src/member/requests/proposals.js';
 import { WatchHub } from '../../src/member/watches/hub.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import { DeleteRangeRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from '../kv/memory-kv-store.js';
@@ -41,13 +42,8 @@ async function start() {
   );
   const { waiters } = state;
   let index = 0;
-  const entry = (kind: CommandKind, request: Buffer): LogEntry => ({
-    index: ++index,
-    term: 1,
-    payload: encodeCommand(kind, 1, index, request),
-    configuration: null,
-    record: Buffer.alloc(0),
-  });
+  const entry = (kind: CommandKind, request: Buffer): LogEntry =>
+    makeEntry(++index, 1, encodeCommand(kind, 1, index, request));
   const put = (n: number) =>
     entry(CommandKind.put, PutRequest.encode({ key: `k${n}`, value: Buffer.from('value') }));
   const deleteAll = (prevKv = false) =>

@@ -130,6 +130,18 @@ test('fails a write that only the previous leader had appended, when the next le
   );
 });
 
+test('an appended write leaves its memory to writes that may have to be sent again', () => {
+  const pending = new PendingProposals(7);
+  const [appended, lost] = [pending.add(() => {}, 1_000, 4), pending.add(() => {}, 1_000, 4)];
+  const sent: number[] = [];
+  pending.keep(appended, 40 * 2 ** 20, () => sent.push(appended));
+  pending.onAppendResult(appended, { kind: 'appended', index: 9, term: 4 });
+  pending.keep(lost, 40 * 2 ** 20, () => sent.push(lost));
+  pending.onAppendResult(lost, { kind: 'unknown', term: 4 });
+  pending.onApplied({ term: 5 }, null, null);
+  assert.deepEqual(sent, [lost]);
+});
+
 test('fails a lost write that was too large to keep, when the next leader commits an entry', () => {
   const errors: unknown[] = [];
   const pending = new PendingProposals(7);

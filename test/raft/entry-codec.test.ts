@@ -7,6 +7,7 @@ import {
   encodeRecords,
   makeEntry,
   RECORD_HEADER_BYTES,
+  recordViews,
 } from '../../src/raft/entry-codec.js';
 import { CorruptRecordError } from '../../src/raft/errors.js';
 
@@ -31,6 +32,18 @@ test('decodes what was encoded', () => {
       for (const [position, { record }] of decoded.entries()) {
         assert.ok(entries[position]?.record.equals(record));
       }
+    }),
+  );
+});
+
+test('joins the records that follow each other in memory, and no others', () => {
+  const made = [1, 2, 3, 4].map((index) => makeEntry(index, 1, Buffer.from(`entry ${index}`)));
+  const copy = () => decodeRecords(Buffer.from(new Uint8Array(encodeRecords(made)).buffer));
+  const [first, second] = [copy(), copy()];
+  assert.equal(recordViews(first).length, 1);
+  fc.assert(
+    fc.property(fc.shuffledSubarray([...first, ...second]), (entries) => {
+      assert.deepEqual(encodeRecords(entries), Buffer.concat(entries.map(({ record }) => record)));
     }),
   );
 });
@@ -80,7 +93,7 @@ test('detects any single flipped bit', () => {
 test('detects truncation within a record', () => {
   fc.assert(
     fc.property(anyEntries, fc.nat(), (entries, place) => {
-      const bytes = encodeRecords(entries);
+      const bytes = Buffer.from(encodeRecords(entries));
       const length = place % bytes.length;
       const ends = new Set([0]);
       let end = 0;

@@ -173,11 +173,11 @@ export function snapshotHandler(
   const open = new FairLimit(MAX_SNAPSHOTS);
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
     if (!open.admits(budget.owner, 1)) throw new StatusError(TOO_MANY_REQUESTS);
-    const release = open.take(budget.owner, 1);
+    const usage = open.take(budget.owner, 1);
     try {
       await sendBackup(await member.openBackup(), send);
     } finally {
-      release();
+      usage.release(1);
     }
   });
 }

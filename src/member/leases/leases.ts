@@ -4,7 +4,7 @@ import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
-import { FairLimit } from '../../lib/usage.js';
+import { FairLimit, type Usage } from '../../lib/usage.js';
 import type { RaftNode } from '../../raft/node.js';
 import { LeaseRevokeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { LeaseGrant } from '../../rpc/generated/raftkv.commands.js';
@@ -39,7 +39,7 @@ interface Pending {
   /** Clock reading (ms). */
   readonly deadline: number;
   readonly budget: CallBudget;
-  readonly release: () => void;
+  readonly usage: Usage;
   readonly done: Done<number>;
 }
 
@@ -185,7 +185,7 @@ export class Leases {
         request,
         deadline: clock.now() + Math.min(requestTimeoutMs, remainingMs),
         budget,
-        release: this.#limit.take(budget.owner, 1),
+        usage: this.#limit.take(budget.owner, 1),
         done,
       };
       this.#pending.add(pending);
@@ -228,7 +228,7 @@ export class Leases {
 
   #end(pending: Pending, error: MemberError | null, ttlSeconds?: number): void {
     if (!this.#pending.delete(pending)) return;
-    pending.release();
+    pending.usage.release(1);
     pending.done(error, ttlSeconds);
   }
 

@@ -22,10 +22,9 @@ interface Pending {
    * leader failed.
    */
   readonly term: number;
-  /** A leader has confirmed that it has appended it. */
-  isAppended: boolean;
   /** The term of the leader that has, or may have, appended it; 0: not sent yet. */
   sentTerm: number;
+  /** Null: it is never sent again. */
   kept: Kept | null;
 }
 
@@ -64,18 +63,14 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.set(sequence, {
-      done,
-      deadline,
-      term,
-      isAppended: false,
-      sentTerm: 0,
-      kept: null,
-    });
+    this.#pending.set(sequence, { done, deadline, term, sentTerm: 0, kept: null });
     return sequence;
   }
 
-  /** Keeps `send`, to send the command again when it is lost. `send` must check the deadline. */
+  /**
+   * Keeps `send` until a leader has confirmed the append, to send the command again if it is lost.
+   * `send` must check the deadline.
+   */
   keep(sequence: number, sizeBytes: number, send: () => void): void {
     const pending = this.#pending.get(sequence);
     if (!pending || this.#keptBytes + sizeBytes > MAX_KEPT_BYTES) return;
@@ -100,7 +95,7 @@ export class PendingProposals {
     if (outcome.kind === 'refused') {
       this.#end(sequence, pending, refusal(outcome.error));
     } else if (outcome.kind === 'appended' || outcome.kind === 'unknown') {
-      pending.isAppended = outcome.kind === 'appended';
+      if (outcome.kind === 'appended') this.#discardCommand(pending);
       pending.sentTerm = outcome.term;
       this.#retryOrFailIfLost(sequence, pending);
     }
@@ -143,7 +138,7 @@ export class PendingProposals {
     ) {
       return;
     }
-    if (pending.isAppended || !pending.kept) {
+    if (!pending.kept) {
       const text = 'the leader changed before the proposal was committed';
       this.#end(sequence, pending, new MemberError('MEMBER_LEADER_CHANGED', text));
     } else {
@@ -172,9 +167,14 @@ export class PendingProposals {
     }
   }
 
+  #discardCommand(pending: Pending): void {
+    this.#keptBytes -= pending.kept?.sizeBytes ?? 0;
+    pending.kept = null;
+  }
+
   #end(sequence: number, pending: Pending, error: Error | null, result?: KvResult): void {
     this.#pending.delete(sequence);
-    this.#keptBytes -= pending.kept?.sizeBytes ?? 0;
+    this.#discardCommand(pending);
     if (error instanceof MemberError) this.failed++;
     if (error || !result) pending.done(error);
     else pending.done(null, result);

@@ -78,7 +78,7 @@ export class Proposer {
     const deadline = now + this.context.requestTimeoutMs;
     call.onStep?.('Send raft proposal');
     const charged = this.#costs.charge(owner, request.length, cost, done);
-    const timed = this.durations.timed(metricNameOf(kind, request), charged);
+    const timed = this.durations.timed(metricNameOf(kind, request), charged, now);
     const sequence = pending.add(timed, deadline, consensus.term);
     // Other members accept the administration of users and roles only with a user
     // (`admitForwardedCommand`).
@@ -91,8 +91,8 @@ export class Proposer {
       caller ? withRevision(kv.auth, caller) : null,
     );
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
-    const send = (usesReserve = false): void => {
-      if (clock.now() >= sendBefore) return;
+    const send = (usesReserve = false, sentAt = clock.now()): void => {
+      if (sentAt >= sendBefore) return;
       call.logIndex = Infinity;
       const onOutcome = (outcome: ProposalOutcome): void => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
@@ -104,6 +104,6 @@ export class Proposer {
       this.node.propose(payload, sendBefore, onOutcome, usesReserve);
     };
     pending.keep(sequence, payload.length, send);
-    send();
+    send(false, now);
   }
 }

@@ -63,18 +63,18 @@ export class ReadBarrier {
     const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
     const { owner } = call.budget ?? MEMBER_BUDGET;
     if (!this.#pending.admits(owner, 1)) return done(tooManyRequests('reads'));
-    const release = this.#pending.take(owner, 1);
+    const usage = this.#pending.take(owner, 1);
     const deadline = begunAt + requestTimeoutMs;
     call.confirmedAt = Infinity;
-    this.node.readIndex(deadline, (readIndex) => {
-      call.confirmedAt = clock.now();
+    this.node.readIndex(deadline, (readIndex, confirmedAt = clock.now()) => {
+      call.confirmedAt = confirmedAt;
       if (readIndex === null) this.counts.failed++;
-      if (call.confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
+      if (confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
       if (readIndex === null) {
-        release();
+        usage.release(1);
         done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
       } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
-        release();
+        usage.release(1);
         done(null);
       } else {
         call.appliedAt = Infinity;
@@ -84,7 +84,7 @@ export class ReadBarrier {
           deadline,
           resume: (end) => {
             call.appliedAt = clock.now();
-            release();
+            usage.release(1);
             done(end === 'applied' ? null : errorOf(end));
           },
         });

@@ -53,7 +53,7 @@ export class RequestDurations extends OutcomeHistograms {
    * @param type see metricNameOf
    * @param arrivedAt clock reading (ms)
    */
-  timed(type: string, done: Done<KvResult>, arrivedAt = this.clock.now()): Done<KvResult> {
+  timed(type: string, done: Done<KvResult>, arrivedAt: number): Done<KvResult> {
     return (error, result) => {
       this.observe(type, !(error instanceof MemberError), (this.clock.now() - arrivedAt) / 1000);
       done(error, result);

@@ -87,10 +87,11 @@ export class WriteCosts {
    * out is still in the log, so its cost counts until the log is applied.
    */
   charge<T>(owner: Owner, requestBytes: number, cost: WriteCost, done: Done<T>): Done<T> {
-    const releaseRequest = this.#requests.take(owner, countedBytes(requestBytes));
+    const bytes = countedBytes(requestBytes);
+    const usage = this.#requests.take(owner, bytes);
     const counted = cost === NO_COST || isSmall(cost) ? done : this.#chargeCost(owner, cost, done);
     return (error, result) => {
-      releaseRequest();
+      usage.release(bytes);
       counted(error, result);
     };
   }
@@ -98,7 +99,10 @@ export class WriteCosts {
   #chargeCost<T>(owner: Owner, cost: WriteCost, done: Done<T>): Done<T> {
     const releases = this.#costs
       .filter(({ of, small }) => cost[of] > small)
-      .map(({ of, limit }) => limit.take(owner, cost[of]));
+      .map(({ of, limit }) => {
+        const usage = limit.take(owner, cost[of]);
+        return () => usage.release(cost[of]);
+      });
     return (error, result) => {
       if (error instanceof MemberError) {
         this.#unsettled.push({ releases, index: this.progress.log.lastIndex });

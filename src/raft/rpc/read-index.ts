@@ -1,6 +1,6 @@
 import { isMajorityWith } from '../follower-commit.js';
 import { MAX_READ_ROUNDS, MAX_READS_PER_ROUND, type ReadIndexDone } from '../leader-state.js';
-import type { MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
+import type { LogIndex, MemberId, ReadIndexArgs, ReadIndexReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 import type { WaitingRead } from '../waiting-requests.js';
 import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entries.js';
@@ -25,11 +25,14 @@ export function beginReadRound(raft: Raft): void {
 /** If leadership is lost before the round is complete, its reads wait for the next leader. */
 function confirmOrWaitOn(raft: Raft, reads: readonly WaitingRead[]): ReadIndexDone {
   return (readIndex) => {
-    for (const read of reads) {
-      if (readIndex === null) raft.waiting.addRead(read);
-      else read.done(readIndex);
-    }
+    if (readIndex === null) for (const read of reads) raft.waiting.addRead(read);
+    else confirm(raft, reads, readIndex);
   };
+}
+
+function confirm(raft: Raft, reads: readonly WaitingRead[], readIndex: LogIndex): void {
+  const now = raft.ports.clock.now();
+  for (const read of reads) read.done(readIndex, now);
 }
 
 /**
@@ -58,7 +61,7 @@ async function readIndexFrom(
   if (!raft.waiting.isEmpty) raft.scheduleTurn();
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   if (reply && reply.readIndex > 0) {
-    for (const read of reads) read.done(reply.readIndex);
+    confirm(raft, reads, reply.readIndex);
     return;
   }
   for (const read of reads) raft.waiting.addRead(read);
