@@ -194,6 +194,7 @@ export class RevisionStore implements RecordTotals {
   undo(main: number): Buffer {
     const records = listOf(this.#unflushed[main - this.#unflushedFrom]);
     const record = recordOf(records.pop()!, main);
+    // This also removes a single record, for which `records` is a temporary list.
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
     this.#untakenBytes -= bytes;

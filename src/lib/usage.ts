@@ -25,7 +25,7 @@ export class Usage {
     for (let whole = this.whole; whole; whole = whole.whole) whole.amount += amount;
   }
 
-  /** Subtracts what `FairLimit.take` has added. */
+  /** Subtracts what `FairLimit.take` has added, and removes this usage if it is then empty. */
   release(amount: number): void {
     this.add(-amount);
     if (this.amount === 0) this.remove();

@@ -32,7 +32,7 @@ const JOINT_CHANGE = 2;
 class EncodedEntry implements LogEntry {
   readonly checksum: number;
   readonly sizeBytes: number;
-  /** Private, so that an entry equals its copies. */
+  /** Private, so that `assert.deepEqual` takes an entry and its copy for equal. */
   readonly #memory: ArrayBufferLike;
   readonly #offset: number;
 
@@ -117,16 +117,16 @@ export function recordViews(entries: readonly LogEntry[]): Buffer[] {
   for (let next = 0; next < entries.length;) {
     const { memory, offset } = entries[next]!;
     let end = offset;
-    for (let one = entries[next]; one?.memory === memory && one.offset === end;) {
-      end += one.sizeBytes;
-      one = entries.at(++next);
+    for (let entry = entries[next]; entry?.memory === memory && entry.offset === end;) {
+      end += entry.sizeBytes;
+      entry = entries.at(++next);
     }
     views.push(Buffer.from(memory, offset, end - offset));
   }
   return views;
 }
 
-/** The records of consecutive entries, one after the other. The result must not be changed. */
+/** The records of consecutive entries, one after the other. May share their memory. */
 export function encodeRecords(entries: readonly LogEntry[]): Buffer {
   const views = recordViews(entries);
   return views.length === 1 ? views[0]! : Buffer.concat(views);

@@ -28,9 +28,12 @@ export interface LogEntry {
    */
   readonly configuration: Configuration | null;
   readonly record: Buffer;
-  /** That of the record, as a signed integer: V8 stores that without an object. */
+  /** The CRC-32 in the record. Signed, so that V8 stores it without allocating. */
   readonly checksum: number;
-  /** Where the record is. Cheaper than `record` and `payload`, which create a view each time. */
+  /**
+   * Where the record is. Cheaper than `record` and `payload`, which create a view each time. Other
+   * entries share the memory, so it must not be changed or transferred.
+   */
   readonly memory: ArrayBufferLike;
   readonly offset: number;
   readonly sizeBytes: number;

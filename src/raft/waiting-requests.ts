@@ -24,7 +24,7 @@ export interface WaitingProposal {
 
 export interface WaitingRead {
   readonly deadline: number;
-  /** @param confirmedAt clock reading (ms). Given with an index, so that reads share one */
+  /** @param confirmedAt clock reading (ms). Set on success, so a batch reads the clock once */
   readonly done: (readIndex: LogIndex | null, confirmedAt?: number) => void;
 }
 

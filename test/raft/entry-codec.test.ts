@@ -24,7 +24,7 @@ const anyEntries = fc
 test('decodes what was encoded', () => {
   fc.assert(
     fc.property(anyEntries, (entries) => {
-      const decoded = decodeRecords(encodeRecords(entries));
+      const decoded = decodeRecords(Buffer.from(encodeRecords(entries)));
       assert.deepEqual(
         decoded.map(({ index, term, payload }) => ({ index, term, payload: [...payload] })),
         entries.map(({ index, term, payload }) => ({ index, term, payload: [...payload] })),
@@ -93,7 +93,7 @@ test('detects any single flipped bit', () => {
 test('detects truncation within a record', () => {
   fc.assert(
     fc.property(anyEntries, fc.nat(), (entries, place) => {
-      const bytes = Buffer.from(encodeRecords(entries));
+      const bytes = encodeRecords(entries);
       const length = place % bytes.length;
       const ends = new Set([0]);
       let end = 0;

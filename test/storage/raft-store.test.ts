@@ -78,7 +78,10 @@ test('a large save is split into chunks of at most 1 MiB, in one batch', async (
     'only the one entry that is larger by itself',
   );
   await store.close();
-  assert.deepEqual((await reloaded(disk)).entries, entries);
+  assert.deepEqual(
+    (await reloaded(disk)).entries.map(({ record }) => record),
+    entries.map(({ record }) => record),
+  );
 });
 
 test('a write has at most 8 MiB', async (t) => {

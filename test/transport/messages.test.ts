@@ -131,6 +131,6 @@ test('received entries do not keep the buffer of their message in memory', () =>
   const message = encodeArgs('appendEntries', args);
   const received = Buffer.concat([message], 64 * 1024).subarray(0, message.length);
   const [entry] = decodeArgs('appendEntries', received).entries;
-  assert.deepEqual(entry, entries[0]);
+  assert.deepEqual(entry?.record, entries[0]?.record);
   assert.notEqual(entry?.record.buffer, received.buffer);
 });
