@@ -32,7 +32,7 @@ const JOINT_CHANGE = 2;
 class EncodedEntry implements LogEntry {
   readonly checksum: number;
   readonly sizeBytes: number;
-  /** Private, so that `assert.deepEqual` takes an entry and its copy for equal. */
+  /** Private, so that `assert.deepEqual` ignores where an entry is stored. */
   readonly #memory: ArrayBufferLike;
   readonly #offset: number;
 

@@ -37,9 +37,11 @@ test('decodes what was encoded', () => {
 });
 
 test('joins the records that follow each other in memory, and no others', () => {
-  const made = [1, 2, 3, 4].map((index) => makeEntry(index, 1, Buffer.from(`entry ${index}`)));
-  const copy = () => decodeRecords(Buffer.from(new Uint8Array(encodeRecords(made)).buffer));
-  const [first, second] = [copy(), copy()];
+  const inOwnMemory = (term: number) => {
+    const made = [1, 2, 3, 4].map((index) => makeEntry(index, term, Buffer.from('entry')));
+    return decodeRecords(Buffer.from(new Uint8Array(encodeRecords(made)).buffer));
+  };
+  const [first, second] = [inOwnMemory(1), inOwnMemory(2)];
   assert.equal(recordViews(first).length, 1);
   fc.assert(
     fc.property(fc.shuffledSubarray([...first, ...second]), (entries) => {

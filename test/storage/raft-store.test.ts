@@ -78,8 +78,10 @@ test('a large save is split into chunks of at most 1 MiB, in one batch', async (
     'only the one entry that is larger by itself',
   );
   await store.close();
+  const loaded = (await reloaded(disk)).entries;
+  assert.deepEqual(loaded, entries);
   assert.deepEqual(
-    (await reloaded(disk)).entries.map(({ record }) => record),
+    loaded.map(({ record }) => record),
     entries.map(({ record }) => record),
   );
 });

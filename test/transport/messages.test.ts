@@ -21,7 +21,7 @@ test('AppendEntries, encoded by hand, is what the generated codec reads and writ
       const { entries, ...rest } = args;
       const request = {
         case: 'appendEntries',
-        value: { ...rest, records: encodeRecords(entries) },
+        value: { ...rest, records: Buffer.concat(entries.map(({ record }) => record)) },
       } as const;
       const expected = { number: 7, request, response: undefined, introduction: undefined };
       assert.deepEqual(PeerMessage.decode(encodeArgs('appendEntries', args, 7)), expected);
@@ -131,6 +131,7 @@ test('received entries do not keep the buffer of their message in memory', () =>
   const message = encodeArgs('appendEntries', args);
   const received = Buffer.concat([message], 64 * 1024).subarray(0, message.length);
   const [entry] = decodeArgs('appendEntries', received).entries;
+  assert.deepEqual(entry, entries[0]);
   assert.deepEqual(entry?.record, entries[0]?.record);
   assert.notEqual(entry?.record.buffer, received.buffer);
 });
