@@ -166,8 +166,14 @@ test('measureApplication reports memory', () => {
   assert.match(measureApplication(20, 2), /[1-9]\d+ MB after the calls$/);
 });
 
-test('measureKeys returns durations', async () => {
-  const { figures } = await measureKeys({ name: 'raftkv', program: 'raftkv' }, 500, ['random']);
-  assert.ok(figures.get('random: backup, ms')! > 0);
-  assert.ok(figures.get('random: slowest get during the backup, ms')! > 0);
+test('measureKeys returns durations for each contestant', async () => {
+  const names = ['first', 'second'];
+  const contestants = names.map((name) => ({ name, program: 'raftkv' as const }));
+  const results = await measureKeys(contestants, 500, ['random'], { turns: 2, settleMs: 0 });
+  for (const name of names) {
+    const { figures } = results.get(name)!;
+    assert.ok(figures.get('random: list 500 keys, p50 ms')! > 0);
+    assert.ok(figures.get('random: backup, ms')! > 0);
+    assert.ok(figures.get('random: slowest get during the backup, ms')! > 0);
+  }
 });

@@ -1,7 +1,11 @@
 import assert from 'node:assert/strict';
 import { randomFillSync, randomInt } from 'node:crypto';
 import { once } from 'node:events';
+import { createReadStream } from 'node:fs';
+import { readdir } from 'node:fs/promises';
 import { connect } from 'node:http2';
+import { join } from 'node:path';
+import { finished } from 'node:stream/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import {
   CompactionRequest,
@@ -9,18 +13,22 @@ import {
   RangeRequest,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { nullIfMissing } from '../../src/storage/files.js';
 import { callOnce, Cluster, type MemberProcess } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
 import { framed, GrpcConnection } from '../wire/grpc-connection.js';
 import { usageOf } from './process-usage.js';
 import { median } from './report.js';
-import type { Contestant, RoundResult } from './round.js';
+import { type Contestant, emptyResults, inTurns, type RoundResult } from './round.js';
 
 const VALUE_BYTES = 256;
 const TXN_PUTS = 100;
 const TXNS_IN_FLIGHT = 8;
 const PREFIX_KEYS = 500;
 const LARGE_LIST_KEYS = 100_000;
+const GETS = 500;
+const LISTS = 200;
+const TURNS = 20;
 const QUOTA_BYTES = 8 * 2 ** 30;
 const TIMEOUT_MS = 600_000;
 /** Both programs have written everything to their databases by then. */
@@ -33,80 +41,154 @@ function keyOf(number: number): string {
   return `/registry/pods/ns${namespace}/pod-${String(number).padStart(8, '0')}`;
 }
 
-/**
- * Measures a single member with `count` keys, a multiple of 500. Does so twice: values that were
- * written in the order of their keys are neighbours on the disk, and others are not.
- */
-export async function measureKeys(
-  contestant: Contestant,
-  count: number,
-  only: string[],
-): Promise<RoundResult> {
-  assert.ok(count > 0 && count % PREFIX_KEYS === 0, `--keys must be a multiple of ${PREFIX_KEYS}`);
-  const figures = new Map<string, number>();
-  for (const order of only.length > 0 ? only : ['sorted', 'random']) {
-    const extraArgs = [`--quota-backend-bytes=${QUOTA_BYTES}`];
-    const cluster = await Cluster.prepare({ program: contestant.program, members: 1, extraArgs });
-    try {
-      const member = cluster.member('m1');
-      member.executable = contestant.executable ?? member.executable;
-      const numbers = Uint32Array.from({ length: count }, (_, number) => number);
-      if (order === 'random') shuffle(numbers);
-      await measure(member, numbers, (name, value) => figures.set(`${order}: ${name}`, value));
-    } finally {
-      await cluster.destroy();
-    }
-  }
-  return { loads: new Map(), figures };
+/** The member of one contestant. */
+interface Runner {
+  readonly member: MemberProcess;
+  readonly report: (name: string, value: number) => void;
 }
 
-async function measure(
-  member: MemberProcess,
-  numbers: Uint32Array,
-  report: (name: string, value: number) => void,
-) {
-  const count = numbers.length;
-  const probed = async (name: string, run: () => Promise<unknown>) =>
-    report(`slowest get during ${name}, ms`, await slowestGetDuring(member, run));
-  const timed = async (name: string, run: () => Promise<unknown>) => {
-    const cpuMs = member.isRunning ? usageOf(member.pid).cpuMs : 0;
-    report(`${name}, ms`, median(await durationsOf(1, run)));
-    report(`${name}, CPU ms`, usageOf(member.pid).cpuMs - cpuMs);
-  };
-  await start(member);
-  let connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  await probed('the fill', () =>
-    timed(`fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers)),
-  );
-  await sleep(SETTLE_MS);
+/**
+ * Measures a single member of each contestant with `count` keys, a multiple of 500. Does so twice:
+ * values that were written in the order of their keys are neighbours on the disk, and others are
+ * not.
+ *
+ * @returns the results by name of the contestant
+ */
+export async function measureKeys(
+  contestants: readonly Contestant[],
+  count: number,
+  only: string[],
+  { turns = TURNS, settleMs = SETTLE_MS } = {},
+): Promise<Map<string, RoundResult>> {
+  assert.ok(count > 0 && count % PREFIX_KEYS === 0, `--keys must be a multiple of ${PREFIX_KEYS}`);
+  const results = emptyResults(contestants);
+  const extraArgs = [`--quota-backend-bytes=${QUOTA_BYTES}`];
+  for (const order of only.length > 0 ? only : ['sorted', 'random']) {
+    const clusters: Cluster[] = [];
+    try {
+      const runners: Runner[] = [];
+      for (const { name, program, executable } of contestants) {
+        const cluster = await Cluster.prepare({ program, members: 1, extraArgs });
+        clusters.push(cluster);
+        const member = cluster.member('m1');
+        member.executable = executable ?? member.executable;
+        const { figures } = results.get(name)!;
+        runners.push({ member, report: (row, value) => figures.set(`${order}: ${row}`, value) });
+      }
+      const numbers = Uint32Array.from({ length: count }, (_, number) => number);
+      if (order === 'random') shuffle(numbers);
+      for (const runner of runners) {
+        await measureFill(runner, numbers);
+        await sleep(settleMs);
+      }
+      for (const { member } of runners) await fillPageCache(member);
+      await measureReads(runners, count, turns);
+      for (const measure of [measureLargeLists, measureBackup, measureRestart, measureCompaction]) {
+        for (const runner of runners) {
+          await fillPageCache(runner.member);
+          await sleep(settleMs);
+          await measure(runner, numbers);
+        }
+      }
+    } finally {
+      for (const cluster of clusters) await cluster.destroy();
+    }
+  }
+  return results;
+}
 
-  const read = (times: number, keys: number) =>
-    durationsOf(times, () => list(connection, keys * randomInt(Math.floor(count / keys)), keys));
-  const gets = await read(500, 1);
-  report('get, p50 us', 1000 * median(gets));
-  report('get, slowest of 500, ms', Math.max(...gets));
-  report(`list ${PREFIX_KEYS} keys, p50 ms`, median(await read(200, PREFIX_KEYS)));
-  const many = Math.min(count, LARGE_LIST_KEYS);
-  await probed('these lists', async () =>
-    report(`list ${many} keys, slowest of 3, ms`, Math.max(...(await read(3, many)))),
+async function measureFill(runner: Runner, numbers: Uint32Array): Promise<void> {
+  await start(runner.member);
+  const connection = await connectTo(runner.member);
+  await probed(runner, 'the fill', () =>
+    timed(runner, `fill with transactions of ${TXN_PUTS} puts`, () => fill(connection, numbers)),
   );
-  await probed('the backup', () =>
-    timed('backup', async () => assert.ok((await backupBytes(member)) > count * VALUE_BYTES)),
-  );
-
   connection.close();
-  await member.terminate();
-  await timed('restart until it serves', () => start(member));
-  report('memory after the restart, MiB', usageOf(member.pid).residentBytes / 2 ** 20);
+}
 
-  connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
-  await fill(connection, numbers.subarray(0, many));
+/** In short turns, because the speed of a virtual machine can change by half within a second. */
+async function measureReads(
+  runners: readonly Runner[],
+  count: number,
+  turns: number,
+): Promise<void> {
+  const readers = await Promise.all(
+    runners.map(async ({ member, report }) => ({
+      report,
+      connection: await connectTo(member),
+      gets: [] as number[],
+      lists: [] as number[],
+    })),
+  );
+  await inTurns(readers, turns, async ({ connection, gets }) => {
+    gets.push(...(await durationsOf(GETS / turns, () => list(connection, 1, count))));
+  });
+  await inTurns(readers, turns, async ({ connection, lists }) => {
+    lists.push(...(await durationsOf(LISTS / turns, () => list(connection, PREFIX_KEYS, count))));
+  });
+  for (const { report, connection, gets, lists } of readers) {
+    connection.close();
+    report('get, p50 us', 1000 * median(gets));
+    report(`get, slowest of ${GETS}, ms`, Math.max(...gets));
+    report(`list ${PREFIX_KEYS} keys, p50 ms`, median(lists));
+  }
+}
+
+async function measureLargeLists(runner: Runner, { length: count }: Uint32Array): Promise<void> {
+  const keys = Math.min(count, LARGE_LIST_KEYS);
+  const connection = await connectTo(runner.member);
+  await probed(runner, 'these lists', async () => {
+    const durations = await durationsOf(3, () => list(connection, keys, count));
+    runner.report(`list ${keys} keys, slowest of 3, ms`, Math.max(...durations));
+  });
+  connection.close();
+}
+
+async function measureBackup(runner: Runner, { length: count }: Uint32Array): Promise<void> {
+  const backUp = async () => assert.ok((await backupBytes(runner.member)) > count * VALUE_BYTES);
+  await probed(runner, 'the backup', () => timed(runner, 'backup', backUp));
+}
+
+async function measureRestart(runner: Runner): Promise<void> {
+  const { member, report } = runner;
+  await member.terminate();
+  await timed(runner, 'restart until it serves', () => start(member));
+  report('memory after the restart, MiB', usageOf(member.pid).residentBytes / 2 ** 20);
+}
+
+async function measureCompaction(runner: Runner, numbers: Uint32Array): Promise<void> {
+  const rewritten = numbers.subarray(0, LARGE_LIST_KEYS);
+  const connection = await connectTo(runner.member);
+  await fill(connection, rewritten);
   const request = CompactionRequest.encode({
-    revision: 1 + (count + many) / TXN_PUTS,
+    revision: 1 + (numbers.length + rewritten.length) / TXN_PUTS,
     physical: true,
   });
-  await timed(`compact ${many} revisions`, () => send(connection, methods.compact.path, request));
+  await timed(runner, `compact ${rewritten.length} revisions`, () =>
+    send(connection, methods.compact.path, request),
+  );
   connection.close();
+}
+
+/** Some virtual machines drop the files of a member from memory while it waits for its turn. */
+async function fillPageCache({ dataDir }: MemberProcess): Promise<void> {
+  for (const entry of await readdir(dataDir, { recursive: true, withFileTypes: true })) {
+    if (!entry.isFile()) continue;
+    const content = createReadStream(join(entry.parentPath, entry.name));
+    await finished(content.resume()).catch(nullIfMissing);
+  }
+}
+
+const connectTo = ({ clientPort }: MemberProcess) => GrpcConnection.open('127.0.0.1', clientPort);
+
+async function timed({ member, report }: Runner, name: string, run: () => Promise<unknown>) {
+  const cpuMs = member.isRunning ? usageOf(member.pid).cpuMs : 0;
+  report(`${name}, ms`, median(await durationsOf(1, run)));
+  report(`${name}, CPU ms`, usageOf(member.pid).cpuMs - cpuMs);
+}
+
+async function probed({ member, report }: Runner, name: string, run: () => Promise<unknown>) {
+  report(`slowest get during ${name}, ms`, await slowestGetDuring(member, run));
 }
 
 /**
@@ -117,7 +199,7 @@ async function slowestGetDuring(
   member: MemberProcess,
   run: () => Promise<unknown>,
 ): Promise<number> {
-  const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
+  const connection = await connectTo(member);
   const get = () =>
     send(
       connection,
@@ -190,9 +272,11 @@ async function fill(connection: GrpcConnection, numbers: Uint32Array): Promise<v
 }
 
 /**
- * Checks the size and the last key of the response. Decoding it would take longer than the request.
+ * Reads so many `keys` at a random place among `count`. Checks the size and the last key of the
+ * response. Decoding it would take longer than the request.
  */
-async function list(connection: GrpcConnection, first: number, keys: number): Promise<void> {
+async function list(connection: GrpcConnection, keys: number, count: number): Promise<void> {
+  const first = keys * randomInt(Math.floor(count / keys));
   const request = RangeRequest.encode({
     key: keyOf(first),
     rangeEnd: keys > 1 ? keyOf(first + keys) : '',

@@ -151,8 +151,8 @@ for (let round = 0; round < rounds; round++) {
       results.get(name)?.push(result);
     }
   } else {
-    for (const one of inTurn) {
-      results.get(one.name)?.push(await measureKeys(one, Number(values.keys), values.only));
+    for (const [name, result] of await measureKeys(inTurn, Number(values.keys), values.only)) {
+      results.get(name)?.push(result);
     }
   }
 }

@@ -95,12 +95,7 @@ export async function runRound(
 ): Promise<Map<string, RoundResult>> {
   const isWanted = (name: string) =>
     only.length === 0 || only.some((wanted) => name.startsWith(wanted));
-  const results = new Map(
-    contestants.map(({ name }): [string, RoundResult] => [
-      name,
-      { loads: new Map(), figures: new Map() },
-    ]),
-  );
+  const results = emptyResults(contestants);
   const withNewClusters = async (measure: (runners: readonly Runner[]) => Promise<void>) => {
     const clusters: Cluster[] = [];
     try {
@@ -152,6 +147,11 @@ export async function runRound(
   return results;
 }
 
+/** By name of the contestant. */
+export function emptyResults(contestants: readonly Contestant[]): Map<string, RoundResult> {
+  return new Map(contestants.map(({ name }) => [name, { loads: new Map(), figures: new Map() }]));
+}
+
 /** The members are not started yet. */
 export async function prepareCluster(
   { program, executable, hasSecret = false }: Contestant,
@@ -191,11 +191,11 @@ async function measureIdle(runners: readonly Runner[], { settleMs }: Timing): Pr
 }
 
 /** Calls `run` for each contestant in turn, in alternating order. */
-async function inTurns(
-  runners: readonly Runner[],
+export async function inTurns<T>(
+  runners: readonly T[],
   turns: number,
-  run: (runner: Runner, turn: number) => Promise<void>,
-) {
+  run: (runner: T, turn: number) => Promise<void>,
+): Promise<void> {
   for (let turn = 0; turn < turns; turn++) {
     for (const runner of turn % 2 === 0 ? runners : runners.toReversed()) {
       await sleep(PAUSE_MS);
