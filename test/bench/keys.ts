@@ -48,7 +48,7 @@ interface Runner {
 }
 
 /**
- * Measures a single member of each contestant with `count` keys, a multiple of 500. Does so twice:
+ * Measures one member of each contestant with `totalKeys` keys, a multiple of 500. Does so twice:
  * values that were written in the order of their keys are neighbours on the disk, and others are
  * not.
  *
@@ -56,11 +56,14 @@ interface Runner {
  */
 export async function measureKeys(
   contestants: readonly Contestant[],
-  count: number,
+  totalKeys: number,
   only: string[],
   { turns = TURNS, settleMs = SETTLE_MS } = {},
 ): Promise<Map<string, RoundResult>> {
-  assert.ok(count > 0 && count % PREFIX_KEYS === 0, `--keys must be a multiple of ${PREFIX_KEYS}`);
+  assert.ok(
+    totalKeys > 0 && totalKeys % PREFIX_KEYS === 0,
+    `--keys must be a multiple of ${PREFIX_KEYS}`,
+  );
   const results = emptyResults(contestants);
   const extraArgs = [`--quota-backend-bytes=${QUOTA_BYTES}`];
   for (const order of only.length > 0 ? only : ['sorted', 'random']) {
@@ -75,17 +78,17 @@ export async function measureKeys(
         const { figures } = results.get(name)!;
         runners.push({ member, report: (row, value) => figures.set(`${order}: ${row}`, value) });
       }
-      const numbers = Uint32Array.from({ length: count }, (_, number) => number);
+      const numbers = Uint32Array.from({ length: totalKeys }, (_, number) => number);
       if (order === 'random') shuffle(numbers);
       for (const runner of runners) {
         await measureFill(runner, numbers);
         await sleep(settleMs);
       }
-      for (const { member } of runners) await fillPageCache(member);
-      await measureReads(runners, count, turns);
+      for (const { member } of runners) await warmPageCache(member);
+      await measureReads(runners, totalKeys, turns);
       for (const measure of [measureLargeLists, measureBackup, measureRestart, measureCompaction]) {
         for (const runner of runners) {
-          await fillPageCache(runner.member);
+          await warmPageCache(runner.member);
           await sleep(settleMs);
           await measure(runner, numbers);
         }
@@ -109,7 +112,7 @@ async function measureFill(runner: Runner, numbers: Uint32Array): Promise<void> 
 /** In short turns, because the speed of a virtual machine can change by half within a second. */
 async function measureReads(
   runners: readonly Runner[],
-  count: number,
+  totalKeys: number,
   turns: number,
 ): Promise<void> {
   const readers = await Promise.all(
@@ -121,10 +124,16 @@ async function measureReads(
     })),
   );
   await inTurns(readers, turns, async ({ connection, gets }) => {
-    gets.push(...(await durationsOf(GETS / turns, () => list(connection, 1, count))));
+    gets.push(
+      ...(await durationsOf(GETS / turns, () => readRandomRange(connection, 1, totalKeys))),
+    );
   });
   await inTurns(readers, turns, async ({ connection, lists }) => {
-    lists.push(...(await durationsOf(LISTS / turns, () => list(connection, PREFIX_KEYS, count))));
+    lists.push(
+      ...(await durationsOf(LISTS / turns, () =>
+        readRandomRange(connection, PREFIX_KEYS, totalKeys),
+      )),
+    );
   });
   for (const { report, connection, gets, lists } of readers) {
     connection.close();
@@ -134,18 +143,22 @@ async function measureReads(
   }
 }
 
-async function measureLargeLists(runner: Runner, { length: count }: Uint32Array): Promise<void> {
-  const keys = Math.min(count, LARGE_LIST_KEYS);
+async function measureLargeLists(
+  runner: Runner,
+  { length: totalKeys }: Uint32Array,
+): Promise<void> {
+  const keys = Math.min(totalKeys, LARGE_LIST_KEYS);
   const connection = await connectTo(runner.member);
   await probed(runner, 'these lists', async () => {
-    const durations = await durationsOf(3, () => list(connection, keys, count));
+    const durations = await durationsOf(3, () => readRandomRange(connection, keys, totalKeys));
     runner.report(`list ${keys} keys, slowest of 3, ms`, Math.max(...durations));
   });
   connection.close();
 }
 
-async function measureBackup(runner: Runner, { length: count }: Uint32Array): Promise<void> {
-  const backUp = async () => assert.ok((await backupBytes(runner.member)) > count * VALUE_BYTES);
+async function measureBackup(runner: Runner, { length: totalKeys }: Uint32Array): Promise<void> {
+  const backUp = async () =>
+    assert.ok((await backupBytes(runner.member)) > totalKeys * VALUE_BYTES);
   await probed(runner, 'the backup', () => timed(runner, 'backup', backUp));
 }
 
@@ -171,7 +184,7 @@ async function measureCompaction(runner: Runner, numbers: Uint32Array): Promise<
 }
 
 /** Some virtual machines drop the files of a member from memory while it waits for its turn. */
-async function fillPageCache({ dataDir }: MemberProcess): Promise<void> {
+async function warmPageCache({ dataDir }: MemberProcess): Promise<void> {
   for (const entry of await readdir(dataDir, { recursive: true, withFileTypes: true })) {
     if (!entry.isFile()) continue;
     const content = createReadStream(join(entry.parentPath, entry.name));
@@ -272,11 +285,15 @@ async function fill(connection: GrpcConnection, numbers: Uint32Array): Promise<v
 }
 
 /**
- * Reads so many `keys` at a random place among `count`. Checks the size and the last key of the
+ * Reads a range of `keys` keys at a random place. Checks the size and the last key of the
  * response. Decoding it would take longer than the request.
  */
-async function list(connection: GrpcConnection, keys: number, count: number): Promise<void> {
-  const first = keys * randomInt(Math.floor(count / keys));
+async function readRandomRange(
+  connection: GrpcConnection,
+  keys: number,
+  totalKeys: number,
+): Promise<void> {
+  const first = keys * randomInt(Math.floor(totalKeys / keys));
   const request = RangeRequest.encode({
     key: keyOf(first),
     rangeEnd: keys > 1 ? keyOf(first + keys) : '',
