@@ -19,7 +19,7 @@ import { methods } from '../wire/etcd-messages.js';
 import { framed, GrpcConnection } from '../wire/grpc-connection.js';
 import { usageOf } from './process-usage.js';
 import { median } from './report.js';
-import { type Contestant, emptyResults, inTurns, type RoundResult } from './round.js';
+import { type Contestant, emptyResults, inTurns, type RoundResult, type Timing } from './round.js';
 
 const VALUE_BYTES = 256;
 const TXN_PUTS = 100;
@@ -58,7 +58,7 @@ export async function measureKeys(
   contestants: readonly Contestant[],
   totalKeys: number,
   only: string[],
-  { turns = TURNS, settleMs = SETTLE_MS } = {},
+  timing = { turns: TURNS, settleMs: SETTLE_MS },
 ): Promise<Map<string, RoundResult>> {
   assert.ok(
     totalKeys > 0 && totalKeys % PREFIX_KEYS === 0,
@@ -80,24 +80,32 @@ export async function measureKeys(
       }
       const numbers = Uint32Array.from({ length: totalKeys }, (_, number) => number);
       if (order === 'random') shuffle(numbers);
-      for (const runner of runners) {
-        await measureFill(runner, numbers);
-        await sleep(settleMs);
-      }
-      for (const { member } of runners) await warmPageCache(member);
-      await measureReads(runners, totalKeys, turns);
-      for (const measure of [measureLargeLists, measureBackup, measureRestart, measureCompaction]) {
-        for (const runner of runners) {
-          await warmPageCache(runner.member);
-          await sleep(settleMs);
-          await measure(runner, numbers);
-        }
-      }
+      await measureMembers(runners, numbers, timing);
     } finally {
       for (const cluster of clusters) await cluster.destroy();
     }
   }
   return results;
+}
+
+async function measureMembers(
+  runners: readonly Runner[],
+  numbers: Uint32Array,
+  { turns, settleMs }: Pick<Timing, 'turns' | 'settleMs'>,
+): Promise<void> {
+  for (const runner of runners) {
+    await measureFill(runner, numbers);
+    await sleep(settleMs);
+  }
+  for (const { member } of runners) await warmPageCache(member);
+  await measureReads(runners, numbers.length, turns);
+  for (const measure of [measureLargeLists, measureBackup, measureRestart, measureCompaction]) {
+    for (const runner of runners) {
+      await warmPageCache(runner.member);
+      await sleep(settleMs);
+      await measure(runner, numbers);
+    }
+  }
 }
 
 async function measureFill(runner: Runner, numbers: Uint32Array): Promise<void> {
