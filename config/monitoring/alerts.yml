@@ -126,6 +126,13 @@ groups:
           summary: 'the disk of {{ $labels.instance }} is almost full; the member will stop'
           runbook: docs/reference/alerts.md#raftkvdisklow
 
+      - alert: RaftkvRestored
+        expr: max by (job, namespace) (raftkv_automatic_restore_timestamp_seconds{job="raftkv"}) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'the cluster has returned from a backup; all changes after that backup are lost'
+          runbook: docs/reference/alerts.md#raftkvrestored
+
       - alert: RaftkvBackupOld
         expr: |-
           time() - max by (job, namespace, cluster_id) (raftkv_backup_latest_timestamp_seconds{job="raftkv"})

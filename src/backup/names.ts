@@ -4,13 +4,14 @@
  */
 import { groupBy } from '../lib/group-by.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
+import type { EtcdBackup } from './format/reader.js';
 
 /** How many other timelines a name can have. A file name has at most 255 bytes. */
 const MAX_NAMED_TIMELINES = 4;
 
-/** What the name of a scheduled backup says. */
+/** What the name of a backup says, unless an operator has chosen another one. */
 export interface BackupName {
-  /** The member that wrote it. */
+  /** The member that wrote it, or the command, such as `snapshot`. */
   readonly member: string;
   /** Its start in milliseconds since 1970. The name has whole seconds. */
   readonly time: number;
@@ -45,8 +46,15 @@ export function formatBackupName(name: BackupName): string {
   ].join('-');
 }
 
+/** The name for a backup that a command saves. One of etcd or 0.2.0 does not say its timeline. */
+export function nameForBackup(backup: EtcdBackup, label: string, time: number): string {
+  const origin = backup.origin();
+  if (origin === undefined) return `${label}-${stampOf(time)}.db`;
+  return formatBackupName({ ...origin, member: label, time, revision: backup.revision });
+}
+
 /** Such as `20261128T101500Z`. */
-export function stampOf(time: number): string {
+function stampOf(time: number): string {
   return new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
 }
 
@@ -86,6 +94,22 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
     const parsed = parseBackupName(file.name);
     return parsed ? [{ ...file, ...parsed }] : [];
   });
+}
+
+/**
+ * The backups of one store that a restore must consider. A file with a name of the operator's choice
+ * does not say how new its data are. It drops out if the newest backup was stored after it.
+ * Otherwise a restore waits for a choice.
+ */
+export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(
+  files: readonly T[],
+): T[] {
+  const newest = lastBackups(scheduledAmong(files));
+  const newestTime = Math.max(...newest.map(({ modifiedTime }) => modifiedTime));
+  return files.filter(
+    ({ name, modifiedTime }) =>
+      isBackupName(name) && (parseBackupName(name) !== null || modifiedTime >= newestTime),
+  );
 }
 
 /** Orders the backups of one timeline, the oldest data first. Only 0.2.0 needs the time. */

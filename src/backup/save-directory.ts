@@ -8,7 +8,7 @@ import { KvStateMachine } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { PARTIAL, replaceFile } from '../lib/files.js';
 import { silentLogger } from '../lib/logger.js';
-import { hasData } from '../storage/data-directory.js';
+import { hasData, storedIdentity } from '../storage/data-directory.js';
 import { type Disk, FIRST_RAFT_DATABASE, KV_DATABASES, kvDatabase } from '../storage/disk.js';
 import { DamageError, DirectoryLockedError } from '../storage/errors.js';
 import { errorCode } from '../storage/files.js';
@@ -56,7 +56,9 @@ export async function saveDirectory(
     } finally {
       await unlock();
     }
-    return await backUpStopped(copy, log, (chunks) =>
+    // A damaged marker must not prevent the backup. The timeline is in the key space.
+    const marker = await storedIdentity(dataDir).catch(() => null);
+    return await backUpStopped(copy, log, marker?.clusterId ?? 0n, (chunks) =>
       replaceFile(backup, async (file, partialPath) => {
         let savedBytes = 0;
         for await (const chunk of chunks) {
@@ -127,6 +129,7 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
 async function backUpStopped(
   disk: Disk,
   log: LogRemains | string,
+  clusterId: bigint,
   write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
 ): Promise<SavedDirectory> {
   const name =
@@ -142,7 +145,7 @@ async function backUpStopped(
       const entries = await log.entriesAfter(kv.appliedIndex, kv.appliedTerm);
       kv = await replay(kv, entries, requireVersion, open);
     }
-    await write(backupChunks(store, kv.bytes));
+    await write(backupChunks(store, kv.bytes, clusterId));
     return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };
   } finally {
     await store.close();

@@ -7,9 +7,11 @@ import type { BackupStatus } from '../rpc/generated/raftkv.status.js';
 import type { Backup } from './format/writer.js';
 import {
   type BackupName,
+  candidatesAmong,
   formatBackupName,
   lastBackups,
   obsoleteBackups,
+  parseBackupName,
   scheduledAmong,
   timelinesBefore,
 } from './names.js';
@@ -199,8 +201,11 @@ export class ScheduledBackups {
     const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
     const stored = scheduledAmong(files);
     const at = this.ports.clock.now();
+    // With a key, a restore does not take the backups from before the encryption.
     const timed = stored
-      .filter(({ timelineId }) => timelineId === this.#timelineId)
+      .filter(
+        ({ timelineId, name }) => timelineId === this.#timelineId && name.endsWith(store.suffix),
+      )
       .map((backup) => ({ ...backup, begunAt: this.#startOf(backup, at) }));
     this.#listed = { at, begunAt: new Map(timed.map(({ name, begunAt }) => [name, begunAt])) };
     // Not every store lists a new file at once.
@@ -208,6 +213,8 @@ export class ScheduledBackups {
       .filter(({ begunAt, timelineId }) => begunAt > -Infinity && timelineId === this.#timelineId)
       .sort((a, b) => b.begunAt - a.begunAt || (a.member < b.member ? 1 : -1));
     this.#recordLatest(latest, stored);
+    const others = candidatesAmong(files).filter(({ name }) => parseBackupName(name) === null);
+    if (latest) this.#rivals = [...this.#rivals, ...others.map(({ name }) => name)];
     return stored;
   }
 
@@ -240,8 +247,7 @@ export class ScheduledBackups {
     const followerMs = this.member.isLeader ? 0 : this.#graceMs;
     if (latest === undefined) return this.#startedAt + followerMs;
     // A new cluster writes its first backup before it has users. It must not return from that one.
-    const isWithoutAuth = latest.name === this.#written?.name && this.#isWrittenWithoutAuth;
-    if (isWithoutAuth && this.member.auth.view.isEnabled) return latest.begunAt;
+    if (this.#isWrittenWithoutAuth && this.member.auth.view.isEnabled) return latest.begunAt;
     const lateMs = latest.member === this.name ? 0 : this.#graceMs + followerMs;
     return latest.begunAt + this.plan.intervalMs + lateMs;
   }

@@ -2,10 +2,10 @@
 import { randomUUID } from 'node:crypto';
 import { Readable } from 'node:stream';
 import type { ServerConfig } from '../config/server-config.js';
-import { summarizeBackups } from '../lib/backup-summary.js';
+import { describeRestore, summarizeBackups } from '../lib/backup-summary.js';
 import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
-import { type MemberView, type Problem, shownName } from './cluster-view.js';
+import { furthestView, type MemberView, type Problem, shownName } from './cluster-view.js';
 
 /** How long a store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
@@ -16,7 +16,7 @@ export interface BackupFinding extends Problem {
   readonly level: 'ok' | 'warning' | 'error';
 }
 
-/** A restore that is under way, and the scheduled backups. */
+/** A restore that is in progress, the alarm RESTORED, and the scheduled backups. */
 export function backupFindings(views: readonly MemberView[]): BackupFinding[] {
   const restore: BackupFinding = {
     level: 'error',
@@ -24,7 +24,14 @@ export function backupFindings(views: readonly MemberView[]): BackupFinding[] {
     advice: 'if its command hangs, run `raftkv snapshot cancel-restore`',
   };
   const isRestoring = views.some(({ restoreId }) => restoreId);
-  return [...(isRestoring ? [restore] : []), ...scheduleFindings(views)];
+  return [...(isRestoring ? [restore] : []), ...restoreAlarm(views), ...scheduleFindings(views)];
+}
+
+function restoreAlarm(views: readonly MemberView[]): BackupFinding[] {
+  const restore = furthestView(views)?.automaticRestore;
+  if (restore === undefined) return [];
+  const advice = 'check the keys and users, then acknowledge it with `raftkv alarm disarm`';
+  return [{ level: 'error', found: `alarm RESTORED: ${describeRestore(restore)}`, advice }];
 }
 
 /** Empty if no member has `--backup-dir`. */

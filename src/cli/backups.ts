@@ -30,10 +30,10 @@ export async function openLocation(location: string, keyPath: string, signal: Ab
 
 /** Scheduled backups and other files. `isNewest`: a restore would take it, or ask a person. */
 export async function backupsOf(store: BackupStore) {
-  const { isBackupName, parseBackupName } = await import('../backup/names.js');
+  const { candidatesAmong, isBackupName, parseBackupName } = await import('../backup/names.js');
   const { newestAmong } = await import('../backup/restore/offers.js');
   const files = (await filesOf(store)).filter(({ name }) => isBackupName(name));
-  const newest = new Set(newestAmong(files.map(({ name }) => name)));
+  const newest = new Set(newestAmong(candidatesAmong(files).map(({ name }) => name)));
   return files.map((file) => ({
     ...file,
     scheduled: parseBackupName(file.name),
@@ -60,9 +60,9 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
     );
   }
   // A folder does not need the size, and may permit no listing.
-  if (!parseS3Url(location)) return { name, sizeBytes: 0 };
+  if (!parseS3Url(location)) return { name, sizeBytes: 0, isNamed: true };
   const found = (await filesOf(store)).find((file) => file.name === name);
-  if (found) return found;
+  if (found) return { ...found, isNamed: true };
   throw commandError(`${location} does not exist; end the URL with a slash if it is a prefix`);
 }
 

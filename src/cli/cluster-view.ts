@@ -34,7 +34,10 @@ export interface MemberView extends Details, Partial<Reports> {
 }
 
 /** See `MemberStatus` in proto/status.proto. */
-type Reports = Pick<MemberStatus, 'secondClusterUrl' | 'backups' | 'discoveryGaps' | 'restoreId'>;
+type Reports = Pick<
+  MemberStatus,
+  'secondClusterUrl' | 'backups' | 'discoveryGaps' | 'restoreId' | 'automaticRestore'
+>;
 
 /** See `DescribedMember` in proto/status.proto. */
 type Details = Pick<
@@ -121,8 +124,10 @@ function viewOf(described: DescribedMember): MemberView {
     errors: leaderId === 0n ? [EtcdError.noLeader, ...errors] : errors,
   };
   const status = StatusResponse.decode(StatusResponse.encode(fields));
-  const { secondClusterUrl, backups, discoveryGaps, restoreId } = described.status;
-  return { ...view, status, error: '', secondClusterUrl, backups, discoveryGaps, restoreId };
+  const { secondClusterUrl, backups, discoveryGaps, restoreId, automaticRestore } =
+    described.status;
+  const reports = { secondClusterUrl, backups, discoveryGaps, restoreId, automaticRestore };
+  return { ...view, ...reports, status, error: '' };
 }
 
 /** For each endpoint, the status of the member that answers there, or the error. */
@@ -244,12 +249,15 @@ const ALARM_ADVICE: Readonly<Record<string, string>> = {
   CORRUPT: 'see docs/how-to/runbooks.md, "Members that differ"',
 };
 
-/** The alarms, as the member that has applied the most knows them. */
+/** The member that has applied the most. It knows the alarms best. */
+export function furthestView(views: readonly MemberView[]): MemberView | undefined {
+  const furthest = furthestIndex(views);
+  return views.find(({ status }) => status?.raftAppliedIndex === furthest);
+}
+
+/** The alarms that stop writes. */
 export function alarmsOf(views: readonly MemberView[]): Problem[] {
-  const [latest] = views
-    .flatMap(({ status }) => status ?? [])
-    .sort((a, b) => b.raftAppliedIndex - a.raftAppliedIndex);
-  return (latest?.errors ?? []).flatMap((text) => {
+  return (furthestView(views)?.status?.errors ?? []).flatMap((text) => {
     const [, id = '0', name] = ALARM.exec(text) ?? [];
     if (name === undefined) return [];
     const member = views.find((view) => view.member.ID === BigInt(id))?.member;
@@ -339,6 +347,7 @@ export function verdict(views: readonly MemberView[]): Verdict {
   else if (tolerance < 0) state = 'stalled';
   else if (alarmsOf(views).length > 0) state = 'alarm';
   else if (!isWhole || troublesOf(views).length > 0) state = 'degraded';
+  else if (furthestView(views)?.automaticRestore) state = 'degraded';
 
   const learners = views.length - voters.length;
   const failures = tolerance === 0 ? 'no more failures' : counted(tolerance, 'failure');

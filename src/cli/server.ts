@@ -304,6 +304,7 @@ function limitYoungGeneration(): (() => void) | null {
 }
 
 function exitCodeOf(error: Error): number {
+  if (error instanceof ConfigError) return BAD_ARGUMENTS;
   return error instanceof RaftkvError && UNUSABLE_DATA_CODES.has(error.code)
     ? UNUSABLE_DATA
     : FAILED;

@@ -1,6 +1,7 @@
 import { totalmem } from 'node:os';
 import { getHeapStatistics } from 'node:v8';
 import type { ResourceLimits } from 'node:worker_threads';
+import { ConfigError } from './errors.js';
 
 const MIB = 2 ** 20;
 
@@ -50,6 +51,27 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
     /** Whether the container is full before V8 considers its heap to be so. */
     isContainerSmaller: restMib < heapMib,
   };
+}
+
+/**
+ * A member loads keys that need this many times the memory that they may have. It raises NOSPACE only
+ * above that limit, and its data and backups must fit into a member with the same heap.
+ */
+export const MEMORY_TOLERANCE = 1.5;
+
+/**
+ * Throws before the keys that a member loads exhaust its heap. It ignores the limit of a container,
+ * so that a member above that one still starts, and keys can be deleted.
+ * @throws ConfigError
+ */
+export function requireHeapFor(memoryBytes: number): void {
+  const { keyBytes } = heapLimits(Infinity);
+  if (memoryBytes <= MEMORY_TOLERANCE * keyBytes) return;
+  throw new ConfigError(
+    `the keys do not fit into the heap: they need more than the ${Math.round(keyBytes / MIB)} MiB ` +
+      'that they may have. The data are intact. Raise --max-old-space-size in NODE_OPTIONS, ' +
+      'and the limit of the container; see docs/explanation/space-and-memory.md',
+  );
 }
 
 /** With less memory, Node.js may choose a smaller semi-space than SEMI_SPACE_MIB by itself. */

@@ -1,12 +1,13 @@
 import { AlarmResponse, type TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Alarm as AlarmCommand } from '../rpc/generated/raftkv.commands.js';
+import type { AutomaticRestore } from '../rpc/generated/raftkv.store.js';
 import { CommandKind } from './commands.js';
 import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
-/** etcd's AlarmType. In requests `none` means all types. */
-export const AlarmType = { none: 0, noSpace: 1, corrupt: 2 } as const;
+/** See AlarmType in proto/rpc.proto. In requests `none` means all types except `restored`. */
+export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
 
 /** etcd's AlarmAction. */
@@ -98,12 +99,18 @@ const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
   CommandKind.leaseCheckpoint,
 ]);
 
+const RESTORED: Alarm = { memberId: 0n, type: AlarmType.restored, isAutomatic: false };
+
 /** The active alarms. */
 export class AlarmTable {
   readonly #alarms = new Map<string, Alarm>();
   readonly #changed = new Map<string, KvWrite>();
 
-  constructor(alarms: readonly Alarm[]) {
+  /** @param automaticRestore the alarm RESTORED, which is stored in the StateRecord */
+  constructor(
+    alarms: readonly Alarm[],
+    public automaticRestore?: AutomaticRestore,
+  ) {
     for (const alarm of alarms) this.#alarms.set(nameOf(alarm), alarm);
   }
 
@@ -113,6 +120,7 @@ export class AlarmTable {
 
   /** Sorted by type, then by member. */
   list(type: number = AlarmType.none): readonly Alarm[] {
+    if (type === AlarmType.restored) return this.automaticRestore ? [RESTORED] : [];
     const all = [...this.#alarms.values()].sort((a, b) =>
       encodeAlarmKey(a).compare(encodeAlarmKey(b)),
     );
@@ -149,6 +157,11 @@ export class AlarmTable {
   execute(request: Buffer): Buffer {
     const { action, memberId, type, isAutomatic } = AlarmCommand.decode(request);
     if (action === AlarmAction.get) return encodeAlarms(this.list(type));
+    if (action === AlarmAction.deactivate && type === AlarmType.restored) {
+      const disarmed = this.list(type);
+      this.automaticRestore = undefined;
+      return encodeAlarms(disarmed);
+    }
     if (!isAlarmType(type)) return encodeAlarms([]);
     const known = this.find(type, memberId);
     if (action === AlarmAction.activate) {

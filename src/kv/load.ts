@@ -1,14 +1,20 @@
 import { StringMap } from '../lib/seeded-map.js';
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
 import { FIRST_COMMAND_VERSION } from './commands.js';
-import { KeyHistory, KeyIndex } from './key-index.js';
-import { NO_LEASE } from './lease-table.js';
-import { FIRST_REVISION, NEVER_COMPACTED } from './mvcc.js';
+import { KEY_BYTES, KeyHistory, KeyIndex } from './key-index.js';
+import { ATTACHED_KEY_BYTES, NO_LEASE } from './lease-table.js';
+import {
+  BOXED_REVISION,
+  BOXED_REVISIONS_BYTES,
+  FIRST_REVISION,
+  NEVER_COMPACTED,
+  OLDER_CHANGE_BYTES,
+} from './mvcc.js';
 import type { KvStore, KvWrite, Table } from './ports.js';
 import { decodeChunk, RevisionChunks } from './revision-chunks.js';
 import { storedBytes } from './revision-store.js';
 import { NO_SETTINGS } from './settings.js';
-import { decodeKeyValue } from './wire/key-value.js';
+import { decodeKeyValue, type StoredKeyValue } from './wire/key-value.js';
 
 export type { StateRecord };
 
@@ -27,6 +33,7 @@ export const FRESH_STATE: StateRecord = {
   ...NO_SETTINGS,
   timelineRestores: [],
   upload: undefined,
+  automaticRestore: undefined,
 };
 
 /**
@@ -65,6 +72,12 @@ export async function loadTable<T>(
   return records;
 }
 
+/** As `Mvcc.memoryBytes` estimates it. */
+export function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number {
+  const boxedBytes = modRevision < BOXED_REVISION ? 0 : BOXED_REVISIONS_BYTES;
+  return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
+}
+
 interface LoadedIndex {
   readonly index: KeyIndex;
   readonly chunks: RevisionChunks;
@@ -79,19 +92,26 @@ interface LoadedIndex {
  * Reads all revisions and builds the index.
  *
  * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes meanwhile
+ * @param requireMemory called now and then with an estimate of the memory so far. It may throw
  */
-export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<LoadedIndex> {
+export async function loadIndex(
+  store: KvStore,
+  requireMemory?: (bytes: number) => void,
+  batchKeys = 2 ** 20,
+): Promise<LoadedIndex> {
   const index = new KeyIndex();
   const chunks = new RevisionChunks(store);
   const batch = new StringMap<KeyHistory>();
   const attachments = new StringMap<bigint>();
   let bytes = 0;
   let largestBytes = 0;
+  let memoryBytes = 0;
   for await (const page of store.scan('revision')) {
     for (const [chunkKey, chunk] of page) {
       chunks.add(chunkKey, chunk.length);
       for (const { main, sub, kv: record } of decodeChunk(chunk)) {
-        const { key, createRevision, version, lease } = decodeKeyValue(record);
+        const kv = decodeKeyValue(record);
+        const { key, createRevision, version, lease } = kv;
         const size = storedBytes(record);
         bytes += size;
         largestBytes = Math.max(largestBytes, size);
@@ -99,10 +119,12 @@ export async function loadIndex(store: KvStore, batchKeys = 2 ** 20): Promise<Lo
         if (version === 0 || history?.isLive === false) index.setLive(key, version > 0);
         if (history) history.append(main, sub, createRevision, version, size);
         else batch.set(key, new KeyHistory(main, sub, createRevision, version, size));
+        memoryBytes += history ? OLDER_CHANGE_BYTES : memoryOfKey(kv);
         if (lease !== NO_LEASE) attachments.set(key, lease);
         else if (attachments.size > 0) attachments.delete(key);
       }
     }
+    requireMemory?.(memoryBytes);
     if (batch.size < batchKeys) continue;
     index.insertAll(batch);
     batch.clear();

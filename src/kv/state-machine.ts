@@ -34,6 +34,8 @@ import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
 export interface KvStateMachineOptions {
   /** Size of the cache for values that were read from the store. */
   readonly cacheBytes?: number | undefined;
+  /** See `loadIndex`. */
+  readonly requireMemory?: ((bytes: number) => void) | undefined;
   /**
    * Called when a read or a write of the store has failed. Returns the error to be thrown instead.
    */
@@ -82,7 +84,10 @@ export class KvStateMachine {
    */
   static async open(store: KvStore, options: KvStateMachineOptions = {}): Promise<KvStateMachine> {
     const state = await loadState(store);
-    const { index, chunks, bytes, largestBytes, attachments } = await loadIndex(store);
+    const { index, chunks, bytes, largestBytes, attachments } = await loadIndex(
+      store,
+      options.requireMemory,
+    );
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
@@ -91,7 +96,8 @@ export class KvStateMachine {
     const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
     const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
-    const alarms = new AlarmTable(await loadTable(store, 'alarm', decodeAlarmRecord));
+    const storedAlarms = await loadTable(store, 'alarm', decodeAlarmRecord);
+    const alarms = new AlarmTable(storedAlarms, state.automaticRestore);
     const held = { count: state.revisionRecords, bytes, largestBytes };
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
     const records = new RevisionStore(chunks, state.revision, held, cacheBytes, onDamage);
@@ -199,7 +205,7 @@ export class KvStateMachine {
     return this.#auth;
   }
 
-  get alarms(): Pick<AlarmTable, 'list' | 'find' | 'has'> {
+  get alarms(): Pick<AlarmTable, 'list' | 'find' | 'has' | 'automaticRestore'> {
     return this.#alarms;
   }
 
@@ -448,6 +454,7 @@ export class KvStateMachine {
       ...this.settings,
       timelineRestores: this.timeline.restores,
       upload: this.#tables.restore.upload,
+      automaticRestore: this.#alarms.automaticRestore,
     };
   }
 

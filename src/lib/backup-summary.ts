@@ -34,6 +34,21 @@ export function summarizeBackups(members: readonly MemberBackups[]) {
   return { isFailing: failing.length > 0, text: facts.filter(Boolean).join('; '), warnings };
 }
 
+/** See `AutomaticRestore` in proto/store.proto. */
+interface AutomaticRestore {
+  readonly timeMs: number;
+  readonly backup: string;
+  readonly keys: number;
+}
+
+export function describeRestore({ timeMs, backup, keys }: AutomaticRestore): string {
+  const time = new Date(timeMs).toISOString().replace(/\.\d+/, '');
+  return (
+    `at ${time} the cluster had no data and restored ${backup} (keys: ${keys}); ` +
+    'all changes after that backup are lost'
+  );
+}
+
 function ago(seconds: number): string {
   const units = { d: 86_400, h: 3_600, min: 60 };
   const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['s', 1];

@@ -23,6 +23,7 @@ import type {
   DescribedMember,
   RepairResponse,
 } from '../rpc/generated/raftkv.status.js';
+import type { AutomaticRestore } from '../rpc/generated/raftkv.store.js';
 import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
 
 export { type Credentials, type KvResult, type MemberChange, type MemberRecord, TRUSTED };
@@ -164,6 +165,8 @@ export interface MemberApi {
    * due. Once false, it stays false.
    */
   readonly isAwaitingVote: boolean;
+  /** Calls `listener` whenever a restore into the running cluster has replaced the data. */
+  onRestored(listener: () => void): void;
   /** Reads wait or fail until a snapshot or a restore has replaced the data. */
   readonly isReplacingData: boolean;
   /**
@@ -394,9 +397,11 @@ export interface MaintenanceApi {
   /**
    * Active alarms, as this member has applied them.
    *
-   * @param type an AlarmType; 0 or absent: all types
+   * @param type an AlarmType; 0 or absent: all types except `restored`
    */
   alarms(type?: number): readonly Alarm[];
+  /** Present during the alarm RESTORED. */
+  readonly automaticRestore?: AutomaticRestore | undefined;
   /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
   setAlarm(request: AlarmRequest, call?: RequestContext): Promise<KvResult>;
   /**

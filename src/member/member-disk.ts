@@ -3,7 +3,7 @@ import { type Backup, backupChunks } from '../backup/format/writer.js';
 import { DamagedStoreError } from '../kv/errors.js';
 import { emptyStateAt, loadState, stateWrite } from '../kv/load.js';
 import type { KvStore } from '../kv/ports.js';
-import { KvStateMachine } from '../kv/state-machine.js';
+import { KvStateMachine, type KvStateMachineOptions } from '../kv/state-machine.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { type Logger, silentLogger } from '../lib/logger.js';
@@ -38,7 +38,7 @@ export interface MemberDisk {
   close(): Promise<void>;
 }
 
-export interface OpenOptions {
+export interface OpenOptions extends Pick<KvStateMachineOptions, 'requireMemory'> {
   readonly logger?: Logger;
   readonly tuning?: Tuning | undefined;
   /** No leader will send a snapshot, although the log names other voters. */
@@ -74,7 +74,7 @@ export async function openMemberDisk(
     raftStore.generation,
     await KvStateMachine.open(NO_DATA),
     logger,
-    options.tuning?.cacheBytes,
+    { cacheBytes: options.tuning?.cacheBytes, requireMemory: options.requireMemory },
   );
   const close = () => keySpace.close().finally(() => raftStore.close());
   try {
@@ -181,7 +181,7 @@ export class KeySpace {
     private generation: number,
     public kv: KvStateMachine,
     private readonly logger: Logger,
-    private readonly cacheBytes?: number,
+    private readonly kvOptions: KvStateMachineOptions,
   ) {}
 
   /**
@@ -285,9 +285,10 @@ export class KeySpace {
   }
 
   /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
-  openBackup(recordBytes: number): Chunks {
+  openBackup(recordBytes: number, clusterId: bigint): Chunks {
     const view = this.#view();
-    return this.#stream(view, backupChunks(view, recordBytes), backupExpired, unavailable);
+    const chunks = backupChunks(view, recordBytes, clusterId);
+    return this.#stream(view, chunks, backupExpired, unavailable);
   }
 
   /** Lets `read` use the flushed data. Rejects as unavailable if they are replaced meanwhile. */
@@ -365,7 +366,7 @@ export class KeySpace {
     });
     const restored = await completeRestore(this.#store, this.logger);
     const onDamage = (error: Error) => this.#report(error);
-    const kv = await KvStateMachine.open(this.#store, { onDamage, cacheBytes: this.cacheBytes });
+    const kv = await KvStateMachine.open(this.#store, { ...this.kvOptions, onDamage });
     if (restored) {
       const { liveKeys: keys, auth } = kv;
       const content = { keys, users: auth.userNames().length, isAuthEnabled: auth.isEnabled };

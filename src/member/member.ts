@@ -55,6 +55,8 @@ import type { MemberMeters } from './status/meters.js';
 import { wire, type Wiring } from './wiring.js';
 
 export interface MemberPorts extends Environment {
+  /** Called while keys are loaded, with their memory so far. Throws before the heap is full. */
+  readonly requireMemory?: (bytes: number) => void;
   /**
    * Called after the data were loaded, before the member participates in the cluster. If it
    * rejects, the member does not start.
@@ -128,6 +130,7 @@ export class Member implements MemberApi {
     const disk = await openMemberDisk(options, ports.disk, {
       logger: ports.logger,
       tuning: options.tuning,
+      requireMemory: ports.requireMemory,
     });
     try {
       if (disk.keySpace.kv.removedMembers.has(options.memberId)) {
@@ -320,7 +323,11 @@ export class Member implements MemberApi {
 
   async openBackup(): Promise<Backup> {
     if (this.isStopped) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
-    return this.#parts.applier.openBackup();
+    return this.#parts.applier.openBackup(this.clusterId);
+  }
+
+  onRestored(listener: () => void): void {
+    this.#parts.applier.restoreListeners.push(listener);
   }
 
   async requireRestoreFits(id: bigint, call: RequestContext): Promise<void> {

@@ -87,6 +87,11 @@ async function memberMetrics(sources: MetricsSources): Promise<string> {
   addPeers(out, peers, status.memberId, meters.members);
   addCalls(out, calls);
   addClients(out, sources);
+  out.gauge(
+    'raftkv_automatic_restore_timestamp_seconds',
+    'When the cluster has returned from a backup, during the alarm RESTORED; otherwise 0.',
+    (meters.automaticRestore?.timeMs ?? 0) / 1000,
+  );
   if (backups) addBackups(out, backups, status.clusterId);
   // Last, because after an `await` the memory for clients would include this request.
   addCertificates(out, await sources.certificates());

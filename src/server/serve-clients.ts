@@ -8,7 +8,10 @@ import { type ClientServices, clientServices } from '../api/services.js';
 import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import type { JwtKeys } from '../config/auth-token.js';
+import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
+import { AlarmAction, AlarmType } from '../kv/alarms.js';
+import { TRUSTED } from '../kv/auth/permissions.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
@@ -23,6 +26,9 @@ import { certificatesInUse } from './tls.js';
 const READY_POLL_MS = 10;
 /** Without a leader, a member with data serves clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
+/** How long the cluster reports an automatic restore that no operator acknowledges. */
+const RESTORE_ALARM_MS = 86_400_000;
+const RESTORE_ALARM_POLL_MS = 60_000;
 
 /**
  * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
@@ -36,6 +42,9 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
   void caughtUp.then(() => compactForLateMembers(running));
+  const stopping = new AbortController();
+  resources.add(() => stopping.abort());
+  void caughtUp.then(() => expireRestoreAlarm(member, logger, stopping.signal));
   const hasRoot = initialRoot(startup, member);
   const ready = caughtUp
     .then(() => hasRoot)
@@ -78,11 +87,38 @@ function compactForLateMembers({ member, peers }: Running): void {
   if (member.members().some(({ id }) => isLate(id))) member.compactLog();
 }
 
-/** Resolves at once without `--initial-root-password-file`. */
+/** Disarms the alarm RESTORED when it has lasted a day. Never rejects. */
+async function expireRestoreAlarm(member: Member, logger: Logger, signal: AbortSignal) {
+  const { maintenance } = member;
+  const request = { action: AlarmAction.deactivate, memberId: 0n, type: AlarmType.restored };
+  const clock = new SystemClock();
+  while (maintenance.automaticRestore && !signal.aborted) {
+    if (Date.now() >= maintenance.automaticRestore.timeMs + RESTORE_ALARM_MS) {
+      await maintenance.setAlarm(request, { caller: TRUSTED }).catch((err: unknown) => {
+        logger.debug({ err }, 'alarm RESTORED could not be disarmed, trying again');
+      });
+    }
+    await clock.sleep(RESTORE_ALARM_POLL_MS, signal);
+  }
+}
+
+/**
+ * Resolves when authentication is enabled, and at once without `--initial-root-password-file`. If
+ * the option cannot enable it, the member stops, and this never resolves.
+ */
 async function initialRoot({ rootPassword, config, logger }: Startup, member: Member) {
   if (rootPassword === null) return;
   const hashPassword = () => new Bcrypt().hash(rootPassword, config.passwordCost);
-  await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger });
+  if (await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger })) return;
+  member.leave(
+    new ConfigError(
+      '--initial-root-password-file is set, but authentication is disabled in data whose users ' +
+        'or roles were changed, so this member would serve everybody; start the members without ' +
+        'the option where no client can reach them, add the user root, and run ' +
+        '`raftkv auth enable`; see docs/how-to/users.md, "From the first start"',
+    ),
+  );
+  return new Promise<void>(() => undefined);
 }
 
 /** The services for clients. */

@@ -1,7 +1,7 @@
 import type { NewIdentity } from '../bootstrap/joining-member.js';
 import { StaticMember } from '../bootstrap/static-member.js';
 import { ConfigError } from '../config/errors.js';
-import { containerLimit, heapLimits, MIN_CONTAINER_BYTES } from '../config/heap.js';
+import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
@@ -66,6 +66,7 @@ export async function startMember(
     transport,
     peerClient: transport,
     logger,
+    requireMemory: requireHeapFor,
     onPeers: peers.setPeers,
     onMembershipChange: startup.onMembershipChange,
     onFailure: (error) => {

@@ -160,6 +160,8 @@ export class FakeMember implements MemberApi {
   backupChunks: readonly Buffer[] = [];
   closedBackups = 0;
 
+  onRestored(): void {}
+
   async requireRestoreFits(): Promise<void> {}
 
   async openBackup(): Promise<Backup> {

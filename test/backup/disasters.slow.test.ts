@@ -143,7 +143,7 @@ async function play(world: World, directory: string, count: (what: string) => vo
 test('after each disaster, a cluster has its last verified backup, or says why not', async (t) => {
   const directory = await temporaryDirectory(t);
   // Each backup has this content, without keys. The world knows what it stands for.
-  await writeFile(join(directory, 'backup.db'), backupChunks({ async *scan() {} }, 0));
+  await writeFile(join(directory, 'backup.db'), backupChunks({ async *scan() {} }, 0, 7n));
   const counts = new Map<string, number>();
   const count = (what: string) => void counts.set(what, (counts.get(what) ?? 0) + 1);
   for (let seed = FIRST_SEED; seed <= LAST_SEED; seed++) {

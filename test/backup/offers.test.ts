@@ -52,13 +52,15 @@ test('the members wait among unrelated timelines, forks, and other files', () =>
   assert.equal(choice(offer('h1-a2-r3', 'h2-a1-r2')), 'wait');
   assert.equal(choice(offer('h1-a2-r3', 'h2-a1-r2', 'h3-a1-a2-r4')), '0 h3-a1-a2-r4');
   assert.equal(choice(offer('one.db', 'other.db')), 'wait');
+  assert.equal(choice(offer('one.db'), offer('h1-r1')), 'wait');
   assert.equal(choice(offer('one.db'), offer('one.db')), '0 one.db');
 });
 
-test('a named file comes before scheduled backups, and other files after them', () => {
+test('a named file comes before the backups of a folder', () => {
   const named = offerOf(folder('h2-r7'), file('h1-r1'));
   assert.equal(choice(offer('h1-r9'), offerOf(UNREACHABLE), named), '2 h1-r1 h1-r9 h2-r7');
-  assert.equal(choice(offer('other.db'), offer('h1-r1')), '1 h1-r1 other.db');
+  const superseded = { ...folder('other.db', 'h1-r1'), superseded: ['other.db'] };
+  assert.equal(choice(offer(), offerOf(superseded)), '1 h1-r1 other.db');
   assert.equal(choice(named, offerOf(NOTHING, file('other.db'))), 'wait');
 });
 

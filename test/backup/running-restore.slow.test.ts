@@ -17,16 +17,17 @@ import { Member } from '../../src/member/member.js';
 import {
   AuthService,
   AuthUserAddRequest,
+  KVService,
   MaintenanceService,
   PutRequest,
+  WatchService,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import {
   RestoreRequest,
   RestoreRequest_Step as Step,
 } from '../../src/rpc/generated/raftkv.status.js';
-import type { Input } from '../../src/rpc/message.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
-import { startLeader, write } from '../member/support.js';
+import { backupOfMember, restoreOwnBackup, startLeader, write } from '../member/support.js';
 import { until } from '../until.js';
 
 const ALL = { rangeEnd: '\0' };
@@ -35,7 +36,6 @@ const PATIENT = { waitForReady: true, timeoutMs: 30_000 };
 async function backupOf(cluster: TestCluster): Promise<Buffer> {
   const client = cluster.client(0);
   const blobs: Buffer[] = [];
-  await client.get('the member is up to date');
   await client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => blobs.push(blob));
   return Buffer.concat(blobs);
 }
@@ -99,16 +99,69 @@ test('a restore replaces the keys on all members, also on one that is down', asy
   });
 });
 
+test('a restore ends the streams of clients, at each member when it gets there', async (t) => {
+  const { cluster, restore, play } = await story(t);
+  await play(async () => {
+    const backup = await backupOf(cluster);
+    const request = { requestUnion: { case: 'createRequest', value: { key: 'a' } } } as const;
+    const outcomes = new Map<string, string>();
+    for (const name of cluster.members) {
+      void cluster
+        .client(name)
+        .receive(WatchService.Watch, request, () => outcomes.set(name, 'open'), {
+          requireLeader: false,
+        })
+        .catch(({ message }: Error) => outcomes.set(name, message));
+    }
+    await cluster.clock.sleep(100);
+    const late = cluster.members.find((name) => name !== cluster.leader()) as string;
+    cluster.partition(
+      [late],
+      cluster.members.filter((name) => name !== late),
+    );
+
+    await restore(backup, {}, cluster.client(cluster.leader()));
+    await cluster.clock.sleep(5_000);
+    assert.equal(outcomes.get(late), 'open');
+    cluster.heal();
+    await cluster.clock.sleep(5_000);
+    for (const name of cluster.members) assert.match(outcomes.get(name) ?? '', /server stopped/);
+  });
+});
+
+test('a backup needs no majority, and then says that it may lack writes', async (t) => {
+  const { cluster, play } = await story(t);
+  await play(async () => {
+    const leader = cluster.leader() as string;
+    const isUnconfirmed = async () => {
+      const flags = new Set<boolean>();
+      await cluster
+        .client(leader)
+        .receive(MaintenanceService.Snapshot, {}, (part) => flags.add(part.raftkvIsUnconfirmed));
+      return [...flags];
+    };
+    assert.deepEqual(await isUnconfirmed(), [false]);
+    for (const name of cluster.members) if (name !== leader) cluster.crash(name);
+    assert.deepEqual(await isUnconfirmed(), [true]);
+  });
+});
+
 test('no write is acknowledged between the saved state and the restore', async (t) => {
   const { cluster, client, restore, play } = await story(t);
   await play(async () => {
     const backup = await backupOf(cluster);
     await client.put('a', 'saved');
+    const { ID: lease } = await client.leaseGrant(60);
     let saved = backup;
     const save = async () => {
       saved = await backupOf(cluster);
       const refusal = { message: /being restored/, retryable: true, maybeApplied: false };
       await assert.rejects(client.put('a', 'lost'), refusal);
+      const txn = { success: [{ request: { case: 'requestPut', value: { key: 'a' } } }] } as const;
+      await assert.rejects(client.call(KVService.Txn, txn), refusal);
+      await assert.rejects(client.del('a'), refusal);
+      await assert.rejects(client.leaseGrant(60), refusal);
+      await assert.rejects(client.leaseRevoke(lease), refusal);
       await assert.rejects(client.call(AuthService.RoleAdd, { name: 'lost' }), refusal);
       await assert.rejects(restore(backup), /another one is under way/);
       assert.equal(await contentOf(client), 'a=saved');
@@ -246,25 +299,7 @@ test('a cluster with a member of 0.2.0 refuses a restore', async (t) => {
   });
 });
 
-async function backupOfMember(member: Member): Promise<Buffer> {
-  const backup = await member.openBackup();
-  const chunks: Buffer[] = [];
-  for (let chunk = await backup.nextChunk(); chunk; chunk = await backup.nextChunk()) {
-    chunks.push(chunk);
-  }
-  return Buffer.concat(chunks);
-}
-
-/** Takes a backup of a single member, and restores it there. */
-async function restoreOwnBackup(member: Member, more: Input<RestoreRequest> = {}): Promise<void> {
-  const data = await backupOfMember(member);
-  const request = { id: 1n, sizeBytes: data.length, data, ...more };
-  for (const step of [Step.BEGIN, Step.UPLOAD, Step.FINISH]) {
-    await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
-  }
-}
-
-function createRoot(member: Member): Promise<void> {
+function createRoot(member: Member): Promise<boolean> {
   const { clock } = Member.inspect(member).context;
   const hashPassword = async () => 'a hash';
   return createInitialRoot({ member, hashPassword, clock, logger: silentLogger });

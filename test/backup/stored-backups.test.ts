@@ -2,7 +2,8 @@
 import assert from 'node:assert/strict';
 import { execFileSync, spawnSync } from 'node:child_process';
 import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+import { tmpdir } from 'node:os';
+import { join, relative } from 'node:path';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { gunzipSync } from 'node:zlib';
@@ -102,6 +103,44 @@ test('a restore decrypts with any key of the file, and waits without the right o
   assert.equal(await restore(t, BUCKET, keyFile), BUCKET + OLD);
 });
 
+test('with a key, a restore takes a file without encryption only if it is named', async (t) => {
+  const { objects } = await fakeBucket(t);
+  const keyFile = await keyFileOf(t, await generateIdentity());
+  await write(BUCKET, keyFile, OLD);
+  objects.set(`${NEW}.age`, BACKUP);
+  for (const location of [BUCKET, `${BUCKET}${NEW}.age`]) {
+    assert.match(await restore(t, location, keyFile), /r42\.db\.age is not encrypted/);
+    const status = await command(['snapshot', 'status', location, `--backup-key-file=${keyFile}`]);
+    assert.match(status.stderr, /r42\.db\.age is not encrypted/);
+  }
+  objects.delete(`${NEW}.age`);
+  objects.set(NEW, BACKUP);
+  assert.match(await restore(t, BUCKET, keyFile), /r42\.db is not encrypted/);
+  assert.equal(await restore(t, BUCKET + NEW, keyFile), 'restored');
+
+  const saved = await command(['snapshot', 'save', `${BUCKET}plain.db.age`]);
+  assert.match(saved.stderr, /would not be encrypted/);
+});
+
+test('an old backup under a name with a later revision counts as damaged', async (t) => {
+  const { objects } = await fakeBucket(t);
+  objects.set(OLD, BACKUP).set(NEW.replace('r42', 'r9000000'), BACKUP);
+  assert.equal(await restore(t, BUCKET), BUCKET + OLD);
+  const { stderr } = await command(['snapshot', 'status', BUCKET]);
+  assert.match(stderr, /r9000000\.db does not match its content/);
+});
+
+test('a listed name never leads out of the prefix or of the temporary folder', async (t) => {
+  const { objects } = await fakeBucket(t);
+  const victim = join(await temporaryDirectory(t), 'application.db');
+  writeFileSync(victim, 'precious');
+  objects.set(`p/../${relative(tmpdir(), victim)}`, BACKUP).set('p/..\\other.db', BACKUP);
+  const { stderr } = await command(['snapshot', 'status', `${BUCKET}p/`]);
+  assert.equal(readFileSync(victim, 'utf8'), 'precious');
+  assert.match(stderr, /has no backup/);
+  assert.match(await restore(t, `${BUCKET}other/`), /the listing ignores the prefix/);
+});
+
 test('a download that has arrived completely can be rejected without a crash', async (t) => {
   const { objects } = await fakeBucket(t);
   objects.set(`${NEW}.age`, Buffer.from('age-encryption.org/v1'));
@@ -149,7 +188,8 @@ for (const kind of ['folder', 'bucket']) {
     assert.match(await snapshot('restore', newest, `--data-dir=${dataDir}`), /^restored/);
 
     const output = await snapshot('save', location, `--data-dir=${dataDir}`);
-    const [, saved = ''] = /saved at (\S+[\\/]snapshot-\d{8}T\d{6}Z\.db\.age)\n/.exec(output) ?? [];
+    const [, saved = ''] =
+      /saved at (\S+[\\/]snapshot-\d{8}T\d{6}Z-c\S+-r\d+\.db\.age)\n/.exec(output) ?? [];
     assert.ok((await snapshot('status', saved)).includes(status.replace(/^\w+/, '')), output);
     assert.equal(readdirSync(folder).length, kind === 'folder' ? 3 : 0);
   });

@@ -1,12 +1,14 @@
 // A member that loses its data again and again, with one folder of backups.
 import assert from 'node:assert/strict';
-import { mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
+import { copyFileSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
 import { join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
+import { generateIdentity } from 'age-encryption';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { type Logger, silentLogger } from '../../src/lib/logger.js';
+import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import { type Server, startServer } from '../../src/server/server.js';
 import { raftkv } from '../cli/raftkv.js';
 import { RESTORED } from '../cluster/restore.js';
@@ -50,11 +52,17 @@ async function machine(t: TestContext) {
     const client = new RemoteClient({ endpoints: [endpoint], dialTimeoutMs: 60_000 });
     return use(client).finally(() => client.close());
   };
+  const request = (path: string) =>
+    new Promise<IncomingMessage | null>((resolve) => {
+      const options = { socketPath: `${directory}/clients`, path, agent: false };
+      get(options, resolve).on('error', () => resolve(null));
+    });
   return {
     folder,
     dataDir,
     flags,
     start,
+    page: async (path: string) => text((await request(path)) as IncomingMessage),
     withClient,
     logged: (message: string) => lines.findLast((line) => line['message'] === message),
     run: (...args: string[]) =>
@@ -79,10 +87,7 @@ async function machine(t: TestContext) {
       void start().catch(() => undefined);
       let answer = '';
       await until('the member waits, or is ready', async () => {
-        const response = await new Promise<IncomingMessage | null>((resolve) => {
-          const options = { socketPath: `${directory}/clients`, path: '/readyz', agent: false };
-          get(options, resolve).on('error', () => resolve(null));
-        });
+        const response = await request('/readyz');
         answer = response ? await text(response) : '';
         return response?.statusCode === 200 || answer.includes('cannot');
       });
@@ -100,6 +105,119 @@ test('--backup-dir is enough to return, and the log says with what', async (t) =
   assert.equal(await member.keys(), 'a');
   const { keys, users, isAuthEnabled, passedOver } = member.logged(RESTORED) ?? {};
   assert.deepEqual([keys, users, isAuthEnabled, passedOver], [1, 0, false, []]);
+});
+
+test('an automatic restore is reported until it is acknowledged, but probes pass', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  await member.save('a');
+  await member.lose();
+  await member.start();
+  // The report survives a restart.
+  await member.start();
+  const report = /alarm RESTORED: .* restored \S+-r2\.db \(keys: 1\).*raftkv alarm disarm/;
+  const [status, doctor] = [await member.run('status'), await member.run('doctor')];
+  for (const { stdout } of [status, doctor]) assert.match(stdout, report);
+  assert.doesNotMatch(status.stdout, /healthy/);
+  assert.deepEqual([status.code, doctor.code], [6, 1]);
+  assert.match(await member.page('/metrics'), /^raftkv_automatic_restore_timestamp_seconds [1-9]/m);
+  assert.equal(await member.page('/readyz'), 'ok\n');
+  assert.match(await member.page('/health'), /"health":"true"/);
+  await member.withClient(async (client) => {
+    assert.deepEqual((await client.call(MaintenanceService.Alarm, {})).alarms, []);
+    assert.deepEqual((await client.call(MaintenanceService.Status, {})).errors, []);
+  });
+
+  assert.equal((await member.run('alarm', 'list')).stdout, 'alarm:RESTORED\n');
+  assert.equal((await member.run('alarm', 'disarm')).stdout, 'alarm:RESTORED\n');
+  await member.start();
+  assert.equal((await member.run('status')).code, 0);
+  assert.match(await member.page('/metrics'), /^raftkv_automatic_restore_timestamp_seconds 0$/m);
+});
+
+test('the report of an automatic restore ends after a day', async (t) => {
+  const member = await machine(t);
+  const isReported = async () =>
+    /_restore_timestamp_seconds [1-9]/.test(await member.page('/metrics'));
+  await member.start();
+  await member.save('a');
+  await member.lose();
+  await member.start();
+  const { now } = Date;
+  let hours = 23;
+  t.mock.method(Date, 'now', () => now() + hours * 3_600_000);
+  await member.start();
+  await member.save('b');
+  assert.ok(await isReported());
+  hours = 24;
+  await member.start();
+  await until('the report ends', async () => !(await isReported()));
+});
+
+/** A member with one scheduled backup, and with a key that this backup lacks. */
+async function afterLastBackup(t: TestContext) {
+  const member = await machine(t);
+  await member.start();
+  await member.save('scheduled');
+  await member.start('--backup-interval=1h');
+  await member.withClient((client) => client.put('later', ''));
+  return member;
+}
+
+test('a backup that is saved by hand into the folder counts like a scheduled one', async (t) => {
+  const member = await afterLastBackup(t);
+  await member.run('snapshot', 'save', member.folder);
+  const { stdout } = await member.run('snapshot', 'list', member.folder);
+  assert.match(
+    stdout
+      .split('\n')
+      .filter((line) => line.includes('(newest)'))
+      .join('\n'),
+    /^snapshot-.*$/,
+  );
+  await member.lose();
+  await member.start();
+  assert.equal(await member.keys(), 'later,scheduled');
+});
+
+test('a file with another name is not passed over until a later backup exists', async (t) => {
+  const member = await afterLastBackup(t);
+  const mine = join(member.folder, 'mine.db');
+  await member.run('snapshot', 'save', mine);
+  await member.start('--backup-interval=1h');
+  assert.match((await member.run('status')).stdout, /may not return.*compete with mine\.db/);
+  await member.lose();
+  assert.match(await member.startWaiting(), /which of 2 backups .*mine\.db/);
+  await member.start(`--restore-from=${mine}`);
+  await member.save('next');
+  await member.lose();
+  await member.start();
+  assert.equal(await member.keys(), 'later,next,scheduled');
+});
+
+test('an old backup does not pass for one with a later index, or of a later timeline', async (t) => {
+  const member = await machine(t);
+  await member.start();
+  const old = await member.save('old');
+  for (const forged of [
+    old.replace(/-e(\d+)-r/, '-e$10-r'),
+    old.replace(/-h(\w+)-e/, '-h1-a$1-e'),
+  ]) {
+    copyFileSync(old, forged);
+    const { stderr } = await member.run('snapshot', 'status', forged);
+    assert.match(stderr, /does not match its content/);
+  }
+});
+
+test('a member that gets a key writes an encrypted backup at once', async (t) => {
+  const member = await afterLastBackup(t);
+  const keyFile = join(member.folder, '..', 'key');
+  writeFileSync(keyFile, await generateIdentity());
+  await member.start('--backup-interval=1h', `--backup-key-file=${keyFile}`);
+  await until('it is written', () => member.logged('wrote backup') !== undefined);
+  await member.lose();
+  await member.start(`--backup-key-file=${keyFile}`);
+  assert.equal(await member.keys(), 'later,scheduled');
 });
 
 test('the time in a name does not choose the backup of --restore-from', async (t) => {
@@ -141,13 +259,13 @@ test('a person chooses between unrelated timelines, and only once', async (t) =>
   assert.equal(await member.keys(), 'later,precious');
 });
 
-test('a backup that does not fit into the heap is not restored', async (t) => {
+test('a backup that does not fit into the heap is neither restored nor loaded', async (t) => {
   const member = await machine(t);
   await member.start();
   await member.withClient(async (client) => {
     for (let key = 0; key < 12; key++) await client.put(String(key).repeat(2 ** 19), '');
   });
-  await member.save('last');
+  const backup = await member.save('last');
   await member.lose();
   const { env } = process;
   t.after(() => (process.env = env));
@@ -157,6 +275,18 @@ test('a backup that does not fit into the heap is not restored', async (t) => {
     readdirSync(member.dataDir).filter((name) => /^kv|^raft|^member/.test(name)),
     [],
   );
+
+  // A restore by hand cannot know the heap of the member, so the start checks it.
+  process.env = env;
+  rmSync(member.dataDir, { recursive: true });
+  assert.equal(
+    (await raftkv(['snapshot', 'restore', backup, `--data-dir=${member.dataDir}`])).code,
+    0,
+  );
+  process.env = { ...env, NODE_OPTIONS: '--max-old-space-size=24' };
+  await assert.rejects(member.start(), /keys do not fit into the heap.*--max-old-space-size/);
+  process.env = env;
+  await member.start();
 });
 
 test('status, doctor and config check say that backups fail, also after a restart', async (t) => {

@@ -3,9 +3,11 @@ import { spawn, spawnSync } from 'node:child_process';
 import { readFile, writeFile } from 'node:fs/promises';
 import { createServer } from 'node:http';
 import type { AddressInfo } from 'node:net';
+import { join } from 'node:path';
 import { after, afterEach, before, beforeEach, test } from 'node:test';
 import type { Browser, Page } from 'playwright-core';
 import { connect, type Coordinator } from '../../src/client.js';
+import { raftkv } from '../cli/raftkv.js';
 import {
   Cluster,
   electionTimeoutMs,
@@ -296,6 +298,23 @@ test('shows a member that was killed, and reports when its own member was', opti
   await page.getByRole('status').getByText('This member does not respond.').waitFor();
   serving.start();
   await page.getByText('The cluster survives the failure of one more member.').waitFor();
+});
+
+test('reports an automatic restore until the alarm is disarmed', options, async (t) => {
+  const restored = await Cluster.prepare({ program: 'raftkv', members: 1 });
+  t.after(() => restored.destroy());
+  const backup = join(restored.directory, 'backup.db');
+  await raftkv(['snapshot', 'save', backup, `--endpoints=${cluster.endpoints.join()}`]);
+  const member = restored.member('m1');
+  member.start([`--restore-from=${backup}`]);
+  await restored.ready();
+  await page.goto(urlOf(member, ''));
+  await page.getByRole('status').getByText('Restored').waitFor();
+  const alarm = page.getByRole('alert').filter({ hasText: `restored ${backup}` });
+  await alarm.getByRole('button', { name: 'Disarm' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Disarm' }).click();
+  await alarm.waitFor({ state: 'detached' });
+  await page.getByRole('status').getByText('Working').waitFor();
 });
 
 test('without a majority, offers nothing that needs one', options, async () => {

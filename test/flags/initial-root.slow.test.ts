@@ -5,7 +5,7 @@ import { test } from 'node:test';
 import { until } from '../until.js';
 import { daemons, options, raftkv } from './daemon.js';
 
-const { folder, place, start } = daemons();
+const { folder, place, serving, start } = daemons();
 
 test('--initial-root-password-file: no request finds the store open', options, async () => {
   const lone = await place('closed');
@@ -39,3 +39,31 @@ test('--initial-root-password-file: no request finds the store open', options, a
   const check = await raftkv(['config', 'check', ...flags]);
   assert.match(check.stderr, /must have one line of 1 to 72 bytes/);
 });
+
+test(
+  '--initial-root-password-file: restored data that are open are not served',
+  options,
+  async () => {
+    const [origin, lone] = [await place('origin'), await place('restored')];
+    const [file, backup] = [join(folder, 'password'), join(folder, 'open.db')];
+    writeFileSync(file, 'a secret\n');
+    await serving(origin);
+    await raftkv(['role', 'add', 'reader', '--endpoints', origin.endpoint]);
+    await raftkv(['snapshot', 'save', backup, '--endpoints', origin.endpoint]);
+
+    const flags = [`--initial-root-password-file=${file}`, `--restore-from=${backup}`];
+    const refusing = start([...lone.args, ...flags]);
+    await refusing.said(/would serve everybody.*auth enable|ready to serve/);
+    assert.doesNotMatch(refusing.stderr, /ready to serve/);
+    assert.equal(await refusing.ended, 2);
+
+    // As the message advises.
+    const open = await serving(lone);
+    for (const line of ['user add root:other', 'auth enable']) {
+      const { code, stderr } = await raftkv([...line.split(' '), '--endpoints', lone.endpoint]);
+      assert.equal(code, 0, stderr);
+    }
+    await open.kill();
+    await serving(lone, flags);
+  },
+);

@@ -25,7 +25,7 @@ test('the index is the same when its keys are sorted in several batches', async 
   driver.done(CommandKind.deleteRange, DeleteRangeRequest.encode({ key: 'b', rangeEnd: 'w' }));
   await driver.machine.flush();
   for (const batchKeys of [1, 100]) {
-    const { index } = await loadIndex(driver.store, batchKeys);
+    const { index } = await loadIndex(driver.store, undefined, batchKeys);
     assert.deepEqual(
       [index.size, index.liveKeys, index.count('b', 'y'), index.find('a')?.newest],
       [9, 5, 2, 3],

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
+import { COMMAND_VERSION, CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { Member } from '../../src/member/member.js';
 import { KeySpace } from '../../src/member/member-disk.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
@@ -15,6 +15,7 @@ import {
   memberHome,
   peers,
   put,
+  restoreOwnBackup,
   write,
 } from './support.js';
 import { RecordingListener, watchOf } from './watches/support.js';
@@ -181,4 +182,23 @@ test('a member stops when a snapshot shows that it has started with other data',
   assert.ok(member.consensus.isStopped);
   await until('the failure is reported', () => failures.length > 0);
   assert.match(String(failures), /with another data directory/);
+});
+
+test('a restore that arrives in a snapshot is reported, so that streams end', async (t) => {
+  const leader = await leaderWithKeys(t);
+  const home = await memberHome(t, CLUSTER);
+  const { member } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
+  let restores = 0;
+  member.onRestored(() => restores++);
+  await install(leader, member);
+  assert.equal(restores, 0);
+
+  // A restore needs members that have published the current command version.
+  for (const id of CLUSTER) {
+    const published = MemberMessage.encode({ id, name: `n${id}`, commandVersion: COMMAND_VERSION });
+    await write(leader, CommandKind.publishMember, published);
+  }
+  await restoreOwnBackup(leader);
+  await install(leader, member);
+  assert.equal(restores, 1);
 });

@@ -74,7 +74,7 @@ test('rewrites no files while the disk has too little space, and catches up late
 test('returns the space of a compaction after the backup that kept it has ended', async (t) => {
   const { disk, compaction, reclaimer } = await withGarbage(t);
   await reclaimer.reclaim();
-  const backup = disk.keySpace.openBackup(0);
+  const backup = disk.keySpace.openBackup(0, 1n);
   compaction.flushed++;
   const duringBackup = await reclaimer.reclaim();
   await backup.close();

@@ -1,4 +1,4 @@
-import { appendFile } from 'node:fs/promises';
+import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import type { TestContext } from 'node:test';
 import { withBackup } from '../../src/backup/format/reader.js';
@@ -13,6 +13,11 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { AppendEntriesArgs } from '../../src/raft/messages.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+} from '../../src/rpc/generated/raftkv.status.js';
+import type { Input } from '../../src/rpc/message.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
 import { ManualClock } from '../manual-clock.js';
@@ -229,11 +234,31 @@ export async function lead(
   await until('it is applied', () => member.consensus.lastApplied >= index);
 }
 
+export async function backupOfMember(member: Member): Promise<Buffer> {
+  const backup = await member.openBackup();
+  const chunks: Buffer[] = [];
+  for (let chunk = await backup.nextChunk(); chunk; chunk = await backup.nextChunk()) {
+    chunks.push(chunk);
+  }
+  return Buffer.concat(chunks);
+}
+
+/** Takes a backup of a single member, and restores it there. */
+export async function restoreOwnBackup(
+  member: Member,
+  more: Input<RestoreRequest> = {},
+): Promise<void> {
+  const data = await backupOfMember(member);
+  const request = { id: 1n, sizeBytes: data.length, data, ...more };
+  for (const step of [Step.BEGIN, Step.UPLOAD, Step.FINISH]) {
+    await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
+  }
+}
+
 /** Saves a backup of `member`, and starts a new cluster of one from it. */
 export async function restoredFrom(t: TestContext, member: Member) {
-  const backup = await member.openBackup();
   const path = join(await temporaryDirectory(t), 'backup.db');
-  for (let chunk; (chunk = await backup.nextChunk()) !== null;) await appendFile(path, chunk);
+  await writeFile(path, await backupOfMember(member));
   const home = await memberHome(t, [1n]);
   const members = [{ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false }];
   const options = { memberId: 1n, clusterId: 7n, members, bumpRevision: 0 };

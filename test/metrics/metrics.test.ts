@@ -49,6 +49,7 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
 
 const initialMeters: MemberMeters = {
   recentLeaders: [],
+  automaticRestore: undefined,
   leaderChanges: 0,
   lateHeartbeats: 0,
   sentSnapshots: { succeeded: 0, failed: 0 },

@@ -1,7 +1,9 @@
 // Between zones, round trips are most of the time of a request. Here nothing else takes time.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { snapshotHandler } from '../../src/api/services/maintenance.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../src/kv/commands.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { promised } from '../../src/member/api.js';
 import { AS_ROOT } from '../../src/member/auth.js';
 import { Member } from '../../src/member/member.js';
@@ -9,7 +11,14 @@ import {
   AuthUserAddRequest,
   AuthUserDeleteRequest,
   AuthUserGrantRoleRequest,
+  SnapshotResponse,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+} from '../../src/rpc/generated/raftkv.status.js';
+import { TestCall } from '../api/auth/support.js';
+import { FakeStream } from '../api/services/watch-support.js';
 import { Deployment, PERSISTENT } from '../member/self-managed-cluster.js';
 import type { Host } from './cluster.js';
 import { raftOf } from './raft-of.js';
@@ -104,6 +113,44 @@ test('nor one that has ended with its user', async () => {
   await change(AuthOperation.userDelete, AuthUserDeleteRequest.encode({ name: 'user' }));
   const { ttlSeconds } = await sim.finish('the renewal', member.leaseKeepAlive(id, asRoot));
   assert.equal(ttlSeconds, 0);
+});
+
+/** The answer of a member to the method Snapshot. */
+async function backupAt(sim: Simulation, host: Host): Promise<Buffer> {
+  const stream = new FakeStream();
+  snapshotHandler(sim.member(host), silentLogger)(stream, new TestCall()).onMessage(
+    Buffer.alloc(0),
+  );
+  await sim.until('the backup is sent', () => stream.ended !== undefined);
+  assert.equal(stream.ended, null);
+  return Buffer.concat(stream.sent.map((message) => SnapshotResponse.decode(message).blob));
+}
+
+function sendRestoreStep(sim: Simulation, host: Host, step: Step, data: Buffer) {
+  const request = RestoreRequest.encode({ step, id: 1n, sizeBytes: data.length, data });
+  const member = sim.member(host);
+  return sim.finish(
+    'the step',
+    promised((done) => member.propose(CommandKind.restore, request, {}, done)),
+  );
+}
+
+test('nor one that has ended with a restore', async () => {
+  const { sim, leader, follower } = await apart(3);
+  const backup = await backupAt(sim, leader);
+  const { id } = await sim.finish('the grant', sim.member(leader).leaseGrant(60, 0n));
+  for (const step of [Step.BEGIN, Step.UPLOAD]) await sendRestoreStep(sim, leader, step, backup);
+  applyLate(sim, leader);
+
+  await sendRestoreStep(sim, follower, Step.FINISH, backup);
+  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leaseKeepAlive(id));
+  assert.equal(ttlSeconds, 0);
+});
+
+test('a backup of the leader has the write that a follower has just answered', async () => {
+  const { sim, leader, follower } = await apart(3);
+  await sim.put(follower, 'key', 'acknowledged');
+  assert.ok((await backupAt(sim, leader)).includes('acknowledged'));
 });
 
 test('the leader does not hand over a lock from its own data while a follower is ahead', async () => {

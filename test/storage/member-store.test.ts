@@ -142,7 +142,7 @@ for (const how of ['missing', 'empty', 'older than the log']) {
 
 test('a backup ends as unavailable when its database is closed, as for the installation of a snapshot', async (t) => {
   const member = await memberWith(t, 3);
-  const backup = member.keySpace.openBackup(0);
+  const backup = member.keySpace.openBackup(0, 1n);
   await member.close();
   await assert.rejects(backup.nextChunk(), { code: 'MEMBER_REPAIRING' });
   await backup.close();

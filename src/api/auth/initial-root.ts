@@ -23,14 +23,14 @@ export interface InitialRootParts {
 }
 
 /**
- * Resolves when the member may serve clients: authentication is enabled, or an administrator has
- * made other changes to users and roles. Never resolves if the member stops first.
+ * Resolves to true when authentication is enabled. Resolves to false if it stays disabled, because
+ * an administrator has changed users or roles. Never resolves if the member stops first.
  */
-export async function createInitialRoot(parts: InitialRootParts): Promise<void> {
+export async function createInitialRoot(parts: InitialRootParts): Promise<boolean> {
   const { member, clock, logger } = parts;
   let hashed: Promise<string> | undefined;
   const hashPassword = () => (hashed ??= parts.hashPassword());
-  while (nextOperation(member.auth.view) !== null) {
+  while (!member.auth.view.isEnabled) {
     if (member.isStopped) return new Promise(() => undefined);
     try {
       // A member that lags behind must not enable what an administrator has disabled since.
@@ -45,9 +45,7 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<void> 
       await clock.sleep(RETRY_PAUSE_MS);
     }
   }
-  if (member.auth.view.isEnabled) return;
-  const remedy = 'run `raftkv auth enable`, or remove --initial-root-password-file';
-  logger.warn({ remedy }, 'authentication stays disabled, because users or roles were changed');
+  return member.auth.view.isEnabled;
 }
 
 /** Each change of users and roles raises the auth revision, and so does `auth disable`. */

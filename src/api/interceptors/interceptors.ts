@@ -13,7 +13,13 @@ import type {
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { CONTEXT_CANCELED, NO_LEADER, NOT_FOR_LEARNERS, statusOf } from '../errors.js';
+import {
+  CONTEXT_CANCELED,
+  NO_LEADER,
+  NOT_FOR_LEARNERS,
+  SERVER_STOPPED,
+  statusOf,
+} from '../errors.js';
 import type { Audit } from './audit.js';
 import { AuthorizedMessages, type Authorizer } from './authorize.js';
 import { LeaderMonitor } from './leader-monitor.js';
@@ -56,10 +62,17 @@ export class Interceptors {
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
   readonly #leader: LeaderMonitor;
   readonly #slowRequests: SlowRequests;
+  /** For each open stream, the function that ends it. */
+  readonly #aborts = new Set<(status: CallStatus) => void>();
 
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
+    // A restore of etcd breaks every connection. Clients such as Patroni read their keys again only
+    // then, and ignore the cancellation of a watch.
+    parts.member.onRestored(() => {
+      for (const abort of [...this.#aborts]) abort(SERVER_STOPPED);
+    });
   }
 
   get clientRequests(): ClientRequests {
@@ -129,12 +142,18 @@ export class Interceptors {
         if (isOver) return;
         isOver = true;
         stopMonitoring();
+        this.#aborts.delete(abort);
         endTrace?.(status);
         audit?.record(method, call, status, () => ({}));
       };
       const end = (status: CallStatus | null): void => {
         onOver(status);
         stream.end(status);
+      };
+      /** Ends the stream although its handler has not. */
+      const abort = (status: CallStatus): void => {
+        end(status);
+        onCancel();
       };
       this.#count(call, 'stream');
       if (!isServed(member, method)) {
@@ -143,11 +162,7 @@ export class Interceptors {
       }
       call.onDenied = (status, { key, rangeEnd }) =>
         audit?.record(method, call, status, () => ({ keys: [summarizeKey(key, rangeEnd)] }));
-      /** Ends the stream although its handler has not. */
-      const abort = (status: CallStatus): void => {
-        end(status);
-        onCancel();
-      };
+      this.#aborts.add(abort);
       const messages = new AuthorizedMessages(authorizer, method, call, abort, logger);
       const listener = handle(
         {

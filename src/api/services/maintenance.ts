@@ -8,7 +8,7 @@ import {
   VERSION as RAFTKV_VERSION,
   withoutPatch,
 } from '../../lib/version.js';
-import type { MemberApi } from '../../member/api.js';
+import type { MemberApi, RequestContext } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { problemsOf } from '../../member/status/problems.js';
 import {
@@ -167,7 +167,7 @@ const MAX_SNAPSHOTS = 8;
 
 /** Maintenance.Snapshot: sends a backup of this member. */
 export function snapshotHandler(
-  member: Pick<MemberApi, 'openBackup' | 'status'>,
+  member: Pick<MemberApi, 'openBackup' | 'linearizableRead' | 'recentHealth'>,
   logger: Logger,
 ): StreamHandler {
   const open = new FairLimit(MAX_SNAPSHOTS);
@@ -175,7 +175,8 @@ export function snapshotHandler(
     if (!open.admits(budget.owner, 1)) throw new StatusError(TOO_MANY_REQUESTS);
     const usage = open.take(budget.owner, 1);
     try {
-      await sendBackup(await member.openBackup(), send);
+      const isConfirmed = await catchUp(member, { budget });
+      await sendBackup(await member.openBackup(), isConfirmed, send);
     } finally {
       usage.release(1);
     }
@@ -183,11 +184,29 @@ export function snapshotHandler(
 }
 
 /**
+ * Waits until the member has applied all acknowledged writes. Resolves to false if it reaches no
+ * majority that stores entries, because a backup is needed most in that case.
+ */
+async function catchUp(
+  member: Pick<MemberApi, 'linearizableRead' | 'recentHealth'>,
+  call: RequestContext,
+): Promise<boolean> {
+  try {
+    await member.linearizableRead(call);
+    return true;
+  } catch (thrown) {
+    const health = await member.recentHealth();
+    if (health && health.tolerance >= 0) throw thrown;
+    return false;
+  }
+}
+
+/**
  * As in etcd, `remaining_bytes` counts the database only: it is 0 in its last response, and in the
  * one with the SHA-256 that follows. Closes the backup, whatever happens.
  */
-async function sendBackup(backup: Backup, send: SendResponse): Promise<void> {
-  const version = ETCD_CLUSTER_VERSION;
+async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendResponse): Promise<void> {
+  const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };
   try {
     let bytes = await backup.nextChunk();
     let remainingBytes = bytes === null ? 0 : databaseBytesOf(bytes);
@@ -195,7 +214,7 @@ async function sendBackup(backup: Backup, send: SendResponse): Promise<void> {
       for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
         const blob = bytes.subarray(at, at + CHUNK_BYTES);
         remainingBytes = Math.max(0, remainingBytes - blob.length);
-        if (!(await send(SnapshotResponse.encode({ remainingBytes, blob, version })))) return;
+        if (!(await send(SnapshotResponse.encode({ ...fields, remainingBytes, blob })))) return;
       }
     }
   } finally {

@@ -9,30 +9,22 @@ import {
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import { KEY_BYTES } from '../../kv/key-index.js';
 import {
-  ATTACHED_KEY_BYTES,
   checkpointOf,
   encodeLeaseKey,
   encodeLeaseRecord,
   LEASE_MEMORY_BYTES,
   NO_LEASE,
 } from '../../kv/lease-table.js';
-import { FRESH_STATE, type StateRecord } from '../../kv/load.js';
-import {
-  BOXED_REVISION,
-  BOXED_REVISIONS_BYTES,
-  FIRST_REVISION,
-  NEVER_COMPACTED,
-  OLDER_CHANGE_BYTES,
-} from '../../kv/mvcc.js';
+import { FRESH_STATE, memoryOfKey, type StateRecord } from '../../kv/load.js';
+import { FIRST_REVISION, NEVER_COMPACTED, OLDER_CHANGE_BYTES } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
 import { chunkWrites, decodeChunk } from '../../kv/revision-chunks.js';
 import { decodeKeyValue, encodeKeyValue, type StoredKeyValue } from '../../kv/wire/key-value.js';
 import { SeededSet, StringMap, StringSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
-import { BackupLease } from '../../rpc/generated/raftkv.store.js';
+import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
 import { BboltFile, type Pair } from './bbolt.js';
@@ -49,6 +41,7 @@ import { checkHash } from './hash.js';
  *   authUsers  name                                        authpb.User
  *   authRoles  name                                        authpb.Role
  *   meta       scheduledCompactRev, finishedCompactRev     a revision as in `key`
+ *              raftkvOrigin                                BackupOrigin, which etcd ignores
  *              and others
  *
  * The members, the alarms and the version of the cluster are not restored. Numbers are big-endian.
@@ -58,6 +51,7 @@ export const MAX_REVISION_BYTES = REVISION_BYTES + 1;
 const SEPARATOR = 0x5f;
 const SUB_AT = 9;
 const DELETION = 0x74;
+export const ORIGIN_KEY = 'raftkvOrigin';
 /** The highest `storageVersion` in the bucket `meta`. etcd writes it since 3.6. */
 const NEWEST_FORMAT = '3.7.0';
 
@@ -178,6 +172,12 @@ export class EtcdBackup {
     if (this.revision > MAX_REVISION) {
       throw new SnapshotStreamError(`its revision ${this.revision} is above ${MAX_REVISION}`);
     }
+  }
+
+  /** Backups of etcd and of release 0.2.0 have none. */
+  origin(): BackupOrigin | undefined {
+    const record = this.#value('meta', ORIGIN_KEY);
+    return record && BackupOrigin.decode(record);
   }
 
   status(): BackupStatus {
@@ -416,12 +416,6 @@ export class EtcdBackup {
     );
     return { table: 'auth', key: roleKey(name), value: Role.encode({ name, permissions }) };
   }
-}
-
-/** As `Mvcc.memoryBytes` estimates it. */
-function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number {
-  const boxedBytes = modRevision < BOXED_REVISION ? 0 : BOXED_REVISIONS_BYTES;
-  return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
 }
 
 /** Other bytes would be replaced, so that two names could become the same. */

@@ -151,6 +151,7 @@ function restoredState(
     compactRevision: revision,
     finishedCompactRevision,
     revisionRecords,
+    automaticRestore: undefined,
     timelineRestores: [id, ...state.timelineRestores].slice(0, MAX_PAST_TIMELINES),
     timelineRestoredFrom: [...new Set(restoredFrom)].slice(0, MAX_PAST_TIMELINES),
   };

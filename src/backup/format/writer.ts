@@ -5,10 +5,10 @@ import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
 import { deletedKeyOf } from '../../kv/wire/key-value.js';
-import { BackupLease } from '../../rpc/generated/raftkv.store.js';
+import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
 import { bboltChunks, type Bucket, type Pair } from './bbolt.js';
 import { withHash } from './hash.js';
-import { MAX_REVISION_BYTES, revisionKey } from './reader.js';
+import { MAX_REVISION_BYTES, ORIGIN_KEY, revisionKey } from './reader.js';
 
 export { databaseBytesOf } from './bbolt.js';
 
@@ -49,6 +49,7 @@ const MAX_LEASE_BYTES = 41;
 export async function* backupChunks(
   view: View,
   recordBytes: number,
+  clusterId: bigint,
 ): AsyncGenerator<Buffer, undefined> {
   const state = await loadState(view);
   const leases = await loadTable(view, 'lease', decodeLeaseRecord);
@@ -69,7 +70,7 @@ export async function* backupChunks(
       pages: [leasePairs(leases)],
     },
     ...authBuckets(await loadTable(view, 'auth', decodeAuthRecord)),
-    meta: bucketOf(compactionPairs(state)),
+    meta: bucketOf([...compactionPairs(state), originPair(state, clusterId)].sort(byKey)),
   };
   for (const name of ['alarm', 'cluster', 'members', 'members_removed']) {
     buckets[name] = bucketOf([]);
@@ -127,6 +128,22 @@ function compactionPairs(state: StateRecord): Pair[] {
   return Object.entries(revisions)
     .filter(([, revision]) => revision !== NEVER_COMPACTED)
     .map(([name, revision]) => [Buffer.from(name), revisionKey(revision)]);
+}
+
+function originPair(state: StateRecord, clusterId: bigint): Pair {
+  const { timelineRestores, timelineId, timelineAncestors, timelineRestoredFrom } = state;
+  const [own, ...after] = [
+    ...timelineRestores,
+    timelineId || clusterId,
+    ...timelineAncestors,
+    ...timelineRestoredFrom,
+  ];
+  const origin = { clusterId, timelineId: own, after, index: state.appliedIndex };
+  return [Buffer.from(ORIGIN_KEY), BackupOrigin.encode(origin)];
+}
+
+function byKey([a]: Pair, [b]: Pair): number {
+  return a.compare(b);
 }
 
 function bucketOf(pairs: readonly Pair[]): Bucket {

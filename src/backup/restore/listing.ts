@@ -11,6 +11,8 @@ export interface Listing {
   readonly locations: readonly string[];
   /** Those of them that could not be restored. */
   readonly damaged: readonly string[];
+  /** Those of them that a later backup has superseded. See `candidatesAmong`. */
+  readonly superseded: readonly string[];
   /** The place is one file. */
   readonly isNamed: boolean;
   /** Why it has no backup, unless it is just empty. */
@@ -22,6 +24,7 @@ export interface Listing {
 export const NOTHING: Listing = {
   locations: [],
   damaged: [],
+  superseded: [],
   isNamed: false,
   problem: '',
   isUnknown: false,
@@ -38,12 +41,14 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
   const {
     locations: all,
     damaged,
+    superseded,
     isNamed,
     problem,
     isUnknown,
   } = isChosen ? restoreFrom : backupDir;
-  const locations = summaryOf(all.filter((location) => !damaged.includes(location)));
-  const excluded = summaryOf([...damaged, ...(isChosen ? backupDir.locations : [])]);
+  const unusable = [...damaged, ...superseded];
+  const locations = summaryOf(all.filter((location) => !unusable.includes(location)));
+  const excluded = summaryOf([...unusable, ...(isChosen ? backupDir.locations : [])]);
   const [location] = newestAmong(locations);
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {

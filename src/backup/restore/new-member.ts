@@ -28,6 +28,8 @@ export interface RestoreOptions extends ClusterMember {
   readonly bumpRevision: number;
   /** See TimelineRecord. */
   readonly restoredFrom?: readonly bigint[];
+  /** Raises the alarm RESTORED. */
+  readonly automaticRestore?: StateRecord['automaticRestore'];
   /** After a crash, the directory refuses a start. Otherwise it then counts as empty. */
   readonly isManual?: boolean;
   /** Called now and then with the bytes written so far. If it throws, the restore fails. */
@@ -59,7 +61,7 @@ export async function restoreMember(
 async function fill(
   kv: KvStore,
   backup: EtcdBackup,
-  { members, bumpRevision, restoredFrom = [], onProgress }: RestoreOptions,
+  { members, bumpRevision, restoredFrom = [], automaticRestore, onProgress }: RestoreOptions,
 ): Promise<void> {
   let writtenBytes = 0;
   let checksum = 0;
@@ -79,7 +81,7 @@ async function fill(
   // The same for all members that are restored with the same data.
   const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
   const timelineRestoredFrom = restoredFrom.slice(0, MAX_PAST_TIMELINES);
-  const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom });
+  const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom, automaticRestore });
   await kv.write([...records, state]);
 }
 

@@ -74,7 +74,7 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
     return { kind: 'wait', reason };
   }
   const known = all.flatMap((offer) => [...locationsOf(offer), ...offer.excluded]);
-  const passedOver = [...new Set([...newestAmong(known), ...filesAmong(known)])].filter(
+  const passedOver = newestAmong(known).filter(
     (other) => fileNameOf(other) !== fileNameOf(location),
   );
   const unread = all.filter(({ problem }) => problem).map((one) => `${one.url}: ${one.problem}`);
@@ -91,18 +91,11 @@ function locationsOf({ backup, locations }: RestoreOffer): readonly string[] {
   return backup && locations.length === 0 ? [backup.location] : locations;
 }
 
-/**
- * The backups that may have the newest data. Other files count only without scheduled backups, and
- * nothing orders them.
- */
+/** The backups that may have the newest data. Nothing orders files with other names. */
 export function newestAmong(locations: readonly string[]): string[] {
   const last = lastBackups(scheduledAmong(locations.map((name) => ({ name }))));
-  return last.length > 0 ? last.map(({ name }) => name) : filesAmong(locations);
-}
-
-/** Those that are no scheduled backups. */
-function filesAmong(locations: readonly string[]): string[] {
-  return eachNameOnce(locations.filter((location) => parseBackupName(location) === null));
+  const others = locations.filter((location) => parseBackupName(location) === null);
+  return [...last.map(({ name }) => name), ...eachNameOnce(others)];
 }
 
 /** Files with the same name count as copies. */

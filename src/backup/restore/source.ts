@@ -2,7 +2,7 @@ import { access, constants, rm } from 'node:fs/promises';
 import { join } from 'node:path';
 import { directoriesOf, restrictToOwner } from '../../config/directories.js';
 import { ConfigError } from '../../config/errors.js';
-import { heapLimits } from '../../config/heap.js';
+import { heapLimits, MEMORY_TOLERANCE } from '../../config/heap.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { parseS3Url } from '../../config/urls.js';
 import { raisedRevision } from '../../kv/raise-revision.js';
@@ -13,7 +13,7 @@ import type { Logger } from '../../lib/logger.js';
 import type { Disk } from '../../storage/disk.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
 import { type EtcdBackup, withBackup } from '../format/reader.js';
-import { isBackupName, parseBackupName } from '../names.js';
+import { candidatesAmong, isBackupName, parseBackupName } from '../names.js';
 import { splitLocation } from '../stores/location.js';
 import type { BackupStore, StoredFile } from '../stores/store.js';
 import { type Listing, NOTHING, offerOf } from './listing.js';
@@ -24,15 +24,11 @@ import { type Choice, restoredFrom, type Restorer } from './offers.js';
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The backups are listed again after this time. */
 const REFRESH_MS = 3_000;
-/**
- * A backup may need this many times the memory that keys may have. A member raises NOSPACE only
- * above that limit, and its backups must fit into a member with the same heap.
- */
-const MEMORY_TOLERANCE = 1.5;
 
 interface Found extends StoredFile {
   readonly store: BackupStore;
   readonly location: string;
+  readonly isNamed: boolean;
 }
 
 export interface RestoreSourceParts {
@@ -121,6 +117,7 @@ export class RestoreSource implements Restorer {
         ...cluster,
         bumpRevision: revision - backup.revision,
         restoredFrom: restoredFrom(location, passedOver),
+        automaticRestore: { timeMs: Date.now(), backup: location, keys: content.keys },
         onProgress: () => signal.throwIfAborted(),
       });
       const time = parseBackupName(location)?.time;
@@ -146,17 +143,21 @@ export class RestoreSource implements Restorer {
         : await splitLocation(location, 'folder');
       const store = await openStore(folder);
       const files = await store.list();
+      const isNamed = name !== null;
       const found = (files ?? [])
         .filter((file) => (name === null ? isBackupName(file.name) : file.name === name))
-        .map((file) => ({ ...file, store, location: store.locationOf(file.name) }));
-      if (files === null || (name !== null && found.length === 0)) return missing(location);
+        .map((file) => ({ ...file, store, isNamed, location: store.locationOf(file.name) }));
+      if (files === null || (isNamed && found.length === 0)) return missing(location);
       this.#found = this.#found.concat(found);
       const damaged = found.filter((file) => this.#damaged.has(versionOf(file)));
+      const intact = found.filter((file) => !damaged.includes(file));
+      const candidates = new Set(isNamed ? intact : candidatesAmong(intact));
       return {
         ...NOTHING,
         locations: found.map((file) => file.location),
         damaged: damaged.map((file) => file.location),
-        isNamed: name !== null,
+        superseded: intact.filter((file) => !candidates.has(file)).map((file) => file.location),
+        isNamed,
       };
     } catch (thrown) {
       signal.throwIfAborted();

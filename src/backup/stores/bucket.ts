@@ -32,6 +32,8 @@ const RETRY_PAUSES_MS = [200, 1_000];
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
 /** Each page counts as at least this, so that their number is limited too. */
 const MIN_PAGE_BYTES = 32 * 1024;
+/** Listed names become parts of paths and URLs, so they must not lead out of their folder. */
+const NOT_A_FILE_NAME = /[/\\]|^\.{0,2}$/;
 
 /** A request to the S3 store of the backups has failed. */
 class BucketError extends RaftkvError {
@@ -108,8 +110,12 @@ export class BackupBucket implements FileStore {
       // The answer of some other web server must not count as an empty bucket.
       this.#require(page, 'ListBucketResult', '');
       for (const object of elementsOf(page, 'Contents')) {
+        const key = textOf(object, 'Key');
+        if (!key.startsWith(prefix)) throw this.#error('', 'the listing ignores the prefix');
+        const name = key.slice(prefix.length);
+        if (NOT_A_FILE_NAME.test(name)) continue;
         files.push({
-          name: textOf(object, 'Key').slice(prefix.length),
+          name,
           modifiedTime: Date.parse(textOf(object, 'LastModified')) || 0,
           sizeBytes: Number(textOf(object, 'Size')),
         });

@@ -2,8 +2,12 @@ import { stat, writeFile } from 'node:fs/promises';
 import { basename, dirname, sep } from 'node:path';
 import { ConfigError } from '../../config/errors.js';
 import { parseS3Url } from '../../config/urls.js';
+import { formatId } from '../../lib/ids.js';
+import { SnapshotStreamError } from '../../storage/errors.js';
 import { nullIfMissing } from '../../storage/files.js';
 import { checkHash } from '../format/hash.js';
+import { withBackup } from '../format/reader.js';
+import { parseBackupName } from '../names.js';
 import type { BackupKeys } from './age.js';
 import { BackupFolder } from './folder.js';
 import type { BackupStore, FileStore } from './store.js';
@@ -47,7 +51,7 @@ export async function splitLocation(location: string, missing: 'file' | 'folder'
   return { folder: `${dirname(location)}/`, name: basename(location) };
 }
 
-/** Adds encryption and verification. Backups without encryption stay readable with keys too. */
+/** Adds encryption and verification. */
 function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
   const open = async (name: string, chunks: AsyncIterable<Buffer>) => {
     const { start, all } = await peek(chunks, AGE_MAGIC.length);
@@ -66,15 +70,45 @@ function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
         checkHash((await open(name, stored)).content),
       ),
     async fetch(file, copyPath) {
+      const location = files.locationOf(file.name);
       let path = copyPath;
       await files.read(file, async (stored) => {
         const { content, isEncrypted } = await open(file.name, stored);
-        if (files.isLocal && !isEncrypted) path = files.locationOf(file.name);
+        const mayBePlain = keys === null || (file.isNamed && !file.name.endsWith('.age'));
+        if (!isEncrypted && !mayBePlain) throw notEncrypted(location);
+        if (files.isLocal && !isEncrypted) path = location;
         else await writeFile(copyPath, content, { mode: 0o600 });
       });
+      await requireTrueName(path, location);
       return path;
     },
   };
+}
+
+function notEncrypted(location: string): ConfigError {
+  return new ConfigError(
+    `${location} is not encrypted, although --backup-key-file is set; remove it, or if you trust ` +
+      'it, name the file itself instead of its folder, with a name that ends with .db',
+  );
+}
+
+/** Names order the backups, so an old one must not pass for a newer one. */
+async function requireTrueName(path: string, location: string): Promise<void> {
+  const claimed = parseBackupName(location);
+  if (claimed === null) return;
+  // The reader of the backup verifies its hash.
+  const found = await withBackup(path, { skipHashCheck: true }, (backup) => ({
+    ...claimed,
+    ...backup.origin(),
+    revision: backup.revision,
+  }));
+  const isOlder = found.revision < claimed.revision || found.index < claimed.index;
+  if (!isOlder && found.timelineId === claimed.timelineId) return;
+  throw new SnapshotStreamError(
+    `the name of ${location} does not match its content, which has revision ${found.revision}, ` +
+      `index ${found.index} and timeline ${formatId(found.timelineId)}; ` +
+      'to use it anyway, give it a plain name such as backup.db',
+  );
 }
 
 /** Reads the first bytes. `all` begins with them again. */

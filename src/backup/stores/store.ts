@@ -34,7 +34,10 @@ export interface FileStore extends Files {
   read(file: ListedFile, reader: FileReader): Promise<void>;
 }
 
-export type ListedFile = Pick<StoredFile, 'name' | 'sizeBytes'>;
+export interface ListedFile extends Pick<StoredFile, 'name' | 'sizeBytes'> {
+  /** An operator has named this file. Otherwise it was chosen from a listing. */
+  readonly isNamed?: boolean;
+}
 
 /**
  * The backups in a folder or bucket. Several members and clusters may use it at once.
@@ -54,7 +57,10 @@ export interface BackupStore extends Files {
   write(name: string, chunks: AsyncIterable<Buffer>, expectedBytes: number): Promise<number>;
   /**
    * Returns the path of a local file with the decrypted content. Only SnapshotStreamError means
-   * that the backup is damaged.
+   * that the backup is damaged, or has older data than its name claims.
+   *
+   * With keys, it rejects a file that is not encrypted, because anybody who can write to the store
+   * could have made it. The exception is a named file that does not end with `.age`.
    *
    * @param copyPath where to put a copy
    */

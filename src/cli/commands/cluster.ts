@@ -1,3 +1,4 @@
+import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
 import type { Answer } from '../../client/types.js';
@@ -9,6 +10,7 @@ import { voterCountProblem } from '../../lib/voters.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,
+  type AlarmResponse,
   AlarmType,
   ClusterService,
   KVService,
@@ -393,15 +395,25 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
   );
 }
 
+/** Includes RESTORED, which a request for all alarms omits. */
+async function listAlarms(client: Client): Promise<AlarmResponse> {
+  const usual = await client.call(MaintenanceService.Alarm, {});
+  const restored = await client.call(MaintenanceService.Alarm, { alarm: AlarmType.RESTORED });
+  return { ...usual, alarms: [...usual.alarms, ...restored.alarms] };
+}
+
 const maintenanceCommands: readonly Command[] = [
-  request({
+  defineCommand({
     usage: 'alarm list',
     description:
       'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
-      'the data of a member differs from the other members.',
+      'the data of a member differs from the other members. ' +
+      'RESTORED: the cluster has lost its data, and has returned from a backup.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
-    method: MaintenanceService.Alarm,
-    simple: ({ alarms }) => alarmLines(alarms),
+    async run({ globals }) {
+      const response = await withClient(globals, listAlarms);
+      await writeResponse(globals, MaintenanceService.Alarm, response, alarmLines(response.alarms));
+    },
   }),
   defineCommand({
     usage: 'alarm disarm',
@@ -411,7 +423,7 @@ const maintenanceCommands: readonly Command[] = [
     run: ({ globals }) =>
       withClient(globals, async (client) => {
         const alarms: AlarmMember[] = [];
-        for (const alarm of (await client.call(MaintenanceService.Alarm, {})).alarms) {
+        for (const alarm of (await listAlarms(client)).alarms) {
           const disarmed = await client.call(MaintenanceService.Alarm, {
             ...alarm,
             action: AlarmAction.DEACTIVATE,

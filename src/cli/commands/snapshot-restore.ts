@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
 import { shortageOf } from '../../backup/format/uploaded.js';
-import { parseBackupName, stampOf } from '../../backup/names.js';
+import { parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
@@ -30,8 +30,6 @@ import { saveAt, saveToFile } from './snapshot-save.js';
 
 /** On each disk: the uploaded file, its records, and what LevelDB rewrites. */
 const COPIES = 3;
-/** A member that lags behind may send a state from before the writes were stopped. */
-const MAX_SAVES = 3;
 /** How long the command waits for the first scheduled backup of the new timeline. */
 const BACKUP_WAIT_MS = 20_000;
 const BACKUP_POLL_MS = 250;
@@ -55,8 +53,7 @@ interface Backup extends Census {
 export async function restoreRunning(location: string, options: RunningRestore): Promise<void> {
   const { store, name } = await openLocation(location, options.keyPath);
   const file = await findBackup(store, name);
-  const saved = `before-restore-${stampOf(Date.now())}.db${store.suffix}`;
-  const saveTo = options.saveTo || store.locationOf(saved);
+  const saveTo = options.saveTo || store.locationOf('');
   await withClient(options.globals, async (client) => {
     const { members } = await client.call(ClusterStatusService.Members, {}).catch(withAdvice);
     const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
@@ -232,15 +229,13 @@ async function reportFirstBackup(client: Client, revision: number | null, signal
 async function savePresentState(id: bigint, options: RunningRestore, signal: AbortSignal) {
   const { globals, saveTo, keyPath } = options;
   const save = async (file: string): Promise<void> => {
-    for (let attempt = 0; attempt < MAX_SAVES; attempt++) {
-      await saveToFile(globals, file, signal);
-      if (await withBackup(file, {}, (saved) => saved.hasLease(id))) return;
-    }
+    await saveToFile(globals, file, signal);
+    if (await withBackup(file, {}, (saved) => saved.hasLease(id))) return;
     throw commandError(
       'the restore was cancelled, or the member lags behind; try another endpoint',
     );
   };
-  return saveAt(saveTo, keyPath, signal, save).catch((thrown: unknown) => {
+  return saveAt(saveTo, 'before-restore', keyPath, signal, save).catch((thrown: unknown) => {
     const reason = reasonOf(thrown, globals);
     throw commandError(`the present state was not saved (see --save-to): ${reason}`);
   });

@@ -2,6 +2,7 @@ import { createHash } from 'node:crypto';
 import { createReadStream, existsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isatty } from 'node:tty';
+import type { EtcdBackup } from '../../backup/format/reader.js';
 import { parseS3Url } from '../../config/urls.js';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
@@ -22,7 +23,7 @@ export const save = defineCommand({
   usage: 'snapshot save <location>',
   description:
     'Saves a snapshot to a file, to s3://BUCKET/KEY, or with - to standard output. ' +
-    'In a folder or in s3://BUCKET/PREFIX/, it gets a name with the time. ' +
+    'In a folder or in s3://BUCKET/PREFIX/, it is named like a scheduled backup, and counts as one. ' +
     'It contains keys with their history, leases, users and roles. ' +
     'Of several endpoints, it uses the one with the latest data. ' +
     'The file appears only after it is complete, verified and synced to disk.',
@@ -58,7 +59,7 @@ export const save = defineCommand({
         ? saveStopped(dataDir, walDir || null, file, signal)
         : explained(globals, async () => void (version = await saveToFile(globals, file, signal)));
     try {
-      const location = await saveAt(path, keyPath, signal, saveTo);
+      const location = await saveAt(path, 'snapshot', keyPath, signal, saveTo);
       await writeOut([
         `Snapshot saved at ${location}\n`,
         version === '' ? '' : `Server version ${version}\n`,
@@ -71,30 +72,41 @@ export const save = defineCommand({
   },
 });
 
-/** Returns the path or URL of the backup. @param saveTo writes it to a file, without encryption */
+/**
+ * Returns the path or URL of the backup.
+ *
+ * @param label begins its name, if `location` is a folder or prefix
+ * @param saveTo writes it to a file, without encryption
+ */
 export async function saveAt(
   location: string,
+  label: string,
   keyPath: string,
   signal: AbortSignal,
   saveTo: (file: string) => Promise<void>,
 ): Promise<string> {
   const { store, name } = await openLocation(location, keyPath, signal);
+  if (name?.endsWith('.age') && keyPath === '') {
+    throw badArguments(`${location} would not be encrypted; add --backup-key-file, or omit .age`);
+  }
   if (name !== null && keyPath === '' && !parseS3Url(location)) {
     await saveTo(location);
     return location;
   }
-  const { stampOf } = await import('../../backup/names.js');
-  // No name of a scheduled backup, so that the retention leaves it alone.
-  const stored = name ?? `snapshot-${stampOf(Date.now())}.db${store.suffix}`;
-  await withTemporaryFile('snapshot.db', async (file) => {
+  const { withBackup } = await import('../../backup/format/reader.js');
+  const { nameForBackup } = await import('../../backup/names.js');
+  const time = Date.now();
+  return withTemporaryFile('snapshot.db', async (file) => {
     await saveTo(file);
+    const nameFor = (backup: EtcdBackup) => nameForBackup(backup, label, time) + store.suffix;
+    const stored = name ?? (await withBackup(file, { skipHashCheck: true }, nameFor));
     // Opened when the store reads it, so that its errors have a listener.
     const chunks: AsyncIterable<Buffer> = {
       [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
     };
     await store.write(stored, chunks, statSync(file).size);
+    return store.locationOf(stored);
   });
-  return store.locationOf(stored);
 }
 
 /** As in etcdctl, all failures of a transfer have one exit code. */
@@ -163,21 +175,27 @@ function receive(
   return withProgress('Saving', async (report) => {
     const endpoints = await latestEndpoints(globals, options);
     let version = '';
+    let isUnconfirmed = false;
     let doneBytes = 0;
     const onResponse = (response: SnapshotResponse): void => {
       onBlob(response.blob);
-      version = response.version;
+      ({ version, raftkvIsUnconfirmed: isUnconfirmed } = response);
       doneBytes += response.blob.length;
       report(doneBytes, doneBytes + response.remainingBytes);
     };
     await withClient({ ...globals, endpoints }, (client) =>
       client.receive(MaintenanceService.Snapshot, {}, onResponse, options),
     );
+    if (isUnconfirmed) {
+      note(
+        `warning: ${endpoints[0]} reaches no majority, so the snapshot may lack acknowledged writes`,
+      );
+    }
     return version;
   });
 }
 
-/** A list of one endpoint: of those that answer, the one with the highest revision. */
+/** A list of one endpoint: of those that answer, one with a leader and the highest revision. */
 async function latestEndpoints(
   globals: Globals,
   options: { readonly signal?: AbortSignal },
@@ -185,16 +203,19 @@ async function latestEndpoints(
   if (globals.endpoints.length === 1) return globals.endpoints;
   const results = await Promise.allSettled(
     globals.endpoints.map(async (endpoint) => {
-      const { header, isLearner } = await withEndpoint(globals, endpoint, (client) =>
+      const { header, isLearner, leader } = await withEndpoint(globals, endpoint, (client) =>
         client.call(MaintenanceService.Status, {}, options),
       );
-      return { endpoint, isLearner, ...header };
+      return { endpoint, isLearner, hasLeader: leader !== 0n, ...header };
     }),
   );
   const answers = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
   // A learner that was added by hand sends no snapshot.
   const [latest] = answers.toSorted(
-    (a, b) => Number(a.isLearner) - Number(b.isLearner) || b.revision - a.revision,
+    (a, b) =>
+      Number(a.isLearner) - Number(b.isLearner) ||
+      Number(b.hasLeader) - Number(a.hasLeader) ||
+      b.revision - a.revision,
   );
   if (latest === undefined) throw (results[0] as PromiseRejectedResult).reason;
   const stranger = answers.find(({ clusterId }) => clusterId !== latest.clusterId);

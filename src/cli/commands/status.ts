@@ -55,6 +55,7 @@ function rowOf(view: MemberView, furthest: number) {
     errors: status?.errors ?? [],
     backups: view.backups,
     isRestoring: Boolean(view.restoreId),
+    automaticRestore: view.automaticRestore,
     discoveryGaps: view.discoveryGaps ?? [],
   };
 }
@@ -76,8 +77,8 @@ export const status = defineCommand({
     'Shows the members of the cluster, how many failures it tolerates, ' +
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded, its backups fail or one is being restored, ' +
-    '5 when it cannot commit or has an alarm.',
+    'Exit code 6 when the cluster is degraded, its backups fail, one is being restored or it has ' +
+    'the alarm RESTORED, 5 when it cannot commit or has another alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const report = await viewCluster(globals);

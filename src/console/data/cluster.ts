@@ -1,5 +1,5 @@
 import { computed, signal } from '@preact/signals';
-import { summarizeBackups } from '../../lib/backup-summary.js';
+import { describeRestore, summarizeBackups } from '../../lib/backup-summary.js';
 import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
@@ -50,6 +50,12 @@ export const leader = computed(() => {
 export const ownStatus = computed(
   () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
 );
+
+/** What the alarm RESTORED says, as the member that serves this page knows it. Empty: no alarm. */
+export const automaticRestore = computed(() => {
+  const serving = cluster.value?.members.find(({ id }) => id === cluster.value?.servingId);
+  return serving?.status?.automaticRestore ?? '';
+});
 
 /** Null if no member has `--backup-dir`. */
 export const backups = computed(() =>
@@ -110,6 +116,9 @@ export const resilience = computed<{
   }
   if (known.alarms.length > 0) {
     return { health: 'bad', title: 'Alarm', text: 'The cluster rejects writes.' };
+  }
+  if (automaticRestore.value !== '') {
+    return { health: 'warning', title: 'Restored', text: 'The cluster works, but has lost data.' };
   }
   if (voters.length === 1) {
     return {
@@ -178,7 +187,11 @@ interface RawMember {
   readonly status?: RawStatus;
 }
 
-type RawStatus = Raw & { readonly leader_changes?: readonly Raw[]; readonly backups?: Raw };
+type RawStatus = Raw & {
+  readonly leader_changes?: readonly Raw[];
+  readonly backups?: Raw;
+  readonly automatic_restore?: Raw;
+};
 
 function statusOf(raw: RawStatus) {
   const numberIn = (field: string) => Number(raw[field] ?? 0);
@@ -197,6 +210,13 @@ function statusOf(raw: RawStatus) {
     keys: numberIn('keys'),
     compactRevision: numberIn('compact_revision'),
     secondClusterUrl: raw['second_cluster_url'] ?? '',
+    automaticRestore:
+      raw.automatic_restore &&
+      describeRestore({
+        timeMs: Number(raw.automatic_restore['time_ms'] ?? 0),
+        backup: raw.automatic_restore['backup'] ?? '',
+        keys: Number(raw.automatic_restore['keys'] ?? 0),
+      }),
     backups: raw.backups && {
       ageSeconds: Number(raw.backups['age_seconds'] ?? 0),
       error: raw.backups['error'] ?? '',

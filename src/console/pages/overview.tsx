@@ -4,6 +4,7 @@ import { call, stream } from '../data/api.js';
 import { toUint8Array } from '../data/bytes.js';
 import {
   type Alarm,
+  automaticRestore,
   backups,
   cluster,
   composition,
@@ -29,6 +30,9 @@ type Action =
   | { readonly kind: 'disarm'; readonly alarm: Alarm }
   | { readonly kind: 'backup' };
 
+/** The list of alarms omits this one. */
+const RESTORED: Alarm = { type: 'RESTORED', memberId: '0' };
+
 export function OverviewPage() {
   const [action, setAction] = useState<Action | null>(null);
   useEffect(() => {
@@ -45,7 +49,7 @@ export function OverviewPage() {
         <h1>{state.title}</h1>
         <p>{state.text}</p>
       </section>
-      {known.alarms.map((alarm) => (
+      {[...known.alarms, ...(automaticRestore.value ? [RESTORED] : [])].map((alarm) => (
         <AlarmNotice
           key={`${alarm.type} ${alarm.memberId}`}
           alarm={alarm}
@@ -106,6 +110,7 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'the alarm then ends by itself.',
   CORRUPT:
     'The data of this member differ from the others. Replace the member, then disarm the alarm.',
+  RESTORED: 'Check the keys and users, then disarm the alarm. It ends by itself after a day.',
 };
 
 function AlarmNotice({
@@ -120,6 +125,7 @@ function AlarmNotice({
       <h2>
         Alarm {alarm.type} {alarm.memberId !== '0' && `of ${nameOf(alarm.memberId)}`}
       </h2>
+      {alarm === RESTORED && <p>{automaticRestore.value}</p>}
       <p>{hasMajority.value ? REMEDIES[alarm.type] : 'Restore the majority first.'}</p>
       {!isReadOnly && hasMajority.value && <button onClick={onDisarm}>Disarm</button>}
     </section>

@@ -64,6 +64,8 @@ export interface ApplierEvents {
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
+  /** Called after a restore has replaced the data, also if it has arrived in a snapshot. */
+  readonly restoreListeners: (() => void)[] = [];
   private readonly scheduler: TurnScheduler;
   private readonly maxUnflushedBytes: number;
   private readonly applyStepKeys: number;
@@ -263,13 +265,13 @@ export class Applier implements StateMachine {
     });
   }
 
-  openBackup(): Promise<Backup> {
+  openBackup(clusterId: bigint): Promise<Backup> {
     return this.#inOrder(async () => {
       while (this.kv.isApplying) await this.#stepsEnded.wait();
       // The flush takes the changes in this turn, so the store has exactly this size afterwards.
       const { bytes, revision, appliedIndex: index } = this.kv;
       await this.kv.flush();
-      return { ...this.keySpace.openBackup(bytes), revision, index };
+      return { ...this.keySpace.openBackup(bytes, clusterId), revision, index };
     });
   }
 
@@ -320,6 +322,7 @@ export class Applier implements StateMachine {
 
   /** Replaces the state machine, and then runs the reads that were held. */
   async #replace(load: () => Promise<KvStateMachine>): Promise<void> {
+    const [formerRestore] = this.kv.timeline.restores;
     try {
       const installed = await load();
       installed.leases.onGranted = this.kv.leases.onGranted;
@@ -338,6 +341,8 @@ export class Applier implements StateMachine {
     this.#resumeReads();
     this.events.onMembers(null);
     this.#checkCommandVersion();
+    if (this.kv.timeline.restores[0] === formerRestore) return;
+    for (const listener of this.restoreListeners) listener();
   }
 
   #inOrder<T>(step: () => Promise<T>): Promise<T> {

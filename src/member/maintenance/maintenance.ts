@@ -43,6 +43,10 @@ export class Maintenance implements MaintenanceApi {
     return this.context.kv().alarms.list(type);
   }
 
+  get automaticRestore(): MaintenanceApi['automaticRestore'] {
+    return this.context.kv().alarms.automaticRestore;
+  }
+
   setAlarm(request: AlarmRequest, call: RequestContext = {}): Promise<KvResult> {
     const command = encodeAlarmCommand(request, false);
     return promised((done) => this.propose(CommandKind.alarm, command, call, done));

@@ -153,6 +153,7 @@ export class StatusReporter {
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),
       restoreId: kv().restoreId ?? 0n,
+      automaticRestore: kv().alarms.automaticRestore,
       voters: consensus.configuration.voters,
       outgoingVoters: consensus.configuration.outgoingVoters ?? [],
       health: undefined,

@@ -80,6 +80,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Of keys and leases. */
     memory: maintenance.memory,
     alarms: maintenance.alarms(),
+    automaticRestore: maintenance.automaticRestore,
     maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,
     isLearner: membership.isLearner,

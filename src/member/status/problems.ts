@@ -8,6 +8,7 @@ export const ALARM_NAMES: Readonly<Record<AlarmType, string>> = {
   [AlarmType.none]: 'NONE',
   [AlarmType.noSpace]: 'NOSPACE',
   [AlarmType.corrupt]: 'CORRUPT',
+  [AlarmType.restored]: 'RESTORED',
 };
 
 /** What a member reports in its status: the alarms, and a disk or memory that is almost full. */

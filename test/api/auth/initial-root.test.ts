@@ -9,13 +9,12 @@ import { AuthUserChangePasswordRequest } from '../../../src/rpc/generated/etcdse
 import type { Host } from '../../simulation/cluster.js';
 import { Simulation } from '../../simulation/simulation.js';
 
-/** Resolves to whether authentication is enabled at the moment at which the member may serve. */
+/** Resolves to whether the member may serve. */
 async function createAt(sim: Simulation, host: Host): Promise<boolean> {
   const member = sim.member(host);
   const { clock } = Member.inspect(member).context;
   const hashPassword = async () => `hash of ${host.name}`;
-  await createInitialRoot({ member, hashPassword, clock, logger: silentLogger });
-  return member.auth.view.isEnabled;
+  return createInitialRoot({ member, hashPassword, clock, logger: silentLogger });
 }
 
 test('the other members complete the user root if the leader crashes half way', async () => {

@@ -43,6 +43,11 @@ export const HISTORIES: readonly History[] = [
     firing: { 565: [], 575: ['RaftkvBackupOld'] },
   },
   {
+    title: 'the cluster returns from a backup, and an operator acknowledges it',
+    series: { 'raftkv_automatic_restore_timestamp_seconds{}': '0x10 600x20 0x20' },
+    firing: { 5: [], 15: ['RaftkvRestored'], 40: [] },
+  },
+  {
     title: 'one backup fails, and an hour later all do',
     series: { 'raftkv_backups_failed_total{}': '0 1x60 2+1x30' },
     firing: { 5: [], 12: [], 75: ['RaftkvBackupsFail'] },
