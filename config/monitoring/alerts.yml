@@ -92,6 +92,16 @@ groups:
           summary: 'member {{ $labels.server_id }} has the alarm CORRUPT; the cluster rejects writes'
           runbook: docs/reference/alerts.md#raftkvcorruptalarm
 
+      - alert: RaftkvDivergedAlarm
+        expr: |-
+          max by (job, namespace, server_id) (
+            etcd_debugging_server_alarms{job="raftkv",alarm_type="DIVERGED"}
+          ) > 0
+        labels: { severity: critical }
+        annotations:
+          summary: 'member {{ $labels.server_id }} has acknowledged writes that the cluster has lost'
+          runbook: docs/reference/alerts.md#raftkvdivergedalarm
+
       - alert: RaftkvDataDamaged
         expr: raftkv_data_damaged{job="raftkv"} == 1
         labels: { severity: critical }

@@ -5,7 +5,7 @@ import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { majorityOf } from '../lib/voters.js';
-import type { MembershipApi } from '../member/api.js';
+import type { AuthApi, MembershipApi } from '../member/api.js';
 import { MemberError } from '../member/errors.js';
 import type { IncarnationCheck, PeerAddress } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
@@ -33,6 +33,8 @@ export interface ReplicaMember {
   readonly revision: number;
   readonly commandVersion: number;
   readonly removedIds: ReadonlySet<bigint>;
+  readonly auth: Pick<AuthApi, 'view'>;
+  readonly ancestorAuthVersions: readonly number[];
   readonly incarnations: IncarnationCheck;
   readonly consensus: RaftStatus;
   readonly membership: MembershipApi;
@@ -81,11 +83,50 @@ export async function admitReplica(
 
 /** The cluster as far as the member knows it, also before it has received any data. */
 export function clusterOf(member: ReplicaMember): ClusterDescription {
-  const { clusterId, memberId, commandVersion } = member;
+  const { clusterId, memberId, commandVersion, ancestorAuthVersions } = member;
   const members = member.peersAndSelf();
   const removedIds = [...member.removedIds];
-  const { timeline } = member.incarnations;
-  return { clusterId, memberId, members, removedIds, commandVersion, timeline };
+  const { timeline, isLeaderless } = member.incarnations;
+  return {
+    clusterId,
+    memberId,
+    members,
+    removedIds,
+    commandVersion,
+    timeline,
+    ancestorAuthVersions,
+    isLeaderless,
+  };
+}
+
+/**
+ * Whether a peer's description shows that `member` was removed. A peer without a leader does not
+ * count, because its log may have diverged from the log of a working majority.
+ */
+export function hasRemoved(cluster: ClusterDescription, member: ReplicaMember): boolean {
+  const { timeline, isLeaderless, removedIds } = cluster;
+  const isBelieved = timeline !== undefined && canBelieve(member.incarnations.timeline, timeline);
+  return isBelieved && !isLeaderless && removedIds.includes(member.memberId);
+}
+
+/** Whether the member list has other URLs for a member than the ones at which it runs. */
+function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAddress[]): boolean {
+  return members.some((listed) => listed.id === id && listed.peerURLs.join() !== peerURLs.join());
+}
+
+/**
+ * A member that runs at a new address may be a copy that is meant for another cluster. So it does
+ * not use the URLs in its member list until its own discovery has shown the cluster.
+ *
+ * @returns the peers of such a member, without their URLs. Empty for other members
+ */
+export function unconfirmedPeers(
+  member: ReplicaMember,
+  peerURLs: readonly string[],
+): PeerAddress[] {
+  const members = member.peersAndSelf();
+  if (!hasMoved({ id: member.memberId, peerURLs }, members)) return [];
+  return members.filter(({ id }) => id !== member.memberId).map(({ id }) => ({ id, peerURLs: [] }));
 }
 
 export interface RediscoveryParts {
@@ -115,25 +156,26 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
   const { consensus, memberId } = member;
   const log = new LimitedLog(parts.logger, () => clock.now());
   const found = new Map<bigint, PeerAddress>();
+  let unconfirmed = unconfirmedPeers(member, peerURLs);
   let mayBeLeftOver = parts.leavesOnStop === true;
   for (; !consensus.isStopped; await clock.sleep(PAUSE_MS)) {
     mayBeLeftOver &&= consensus.leaderId === null;
     const own = member.members().find(({ id }) => id === memberId);
-    const hasMoved = own !== undefined && own.peerURLs.join() !== peerURLs.join();
-    if (consensus.leaderId !== null && !hasMoved) {
-      if (own === undefined || found.size === 0) continue;
+    const isMoved = hasMoved({ id: memberId, peerURLs }, member.members());
+    if (consensus.leaderId !== null && !isMoved) {
+      if (own === undefined || found.size + unconfirmed.length === 0) continue;
       found.clear();
+      unconfirmed = [];
       onFound([]);
       continue;
     }
 
-    const listed = member.peersAndSelf().flatMap((record) => record.peerURLs);
-    const result = await survey(discovery, memberId, listed);
-    if (await isReplaced(member, result.answers, discovery)) return member.onReplaced();
+    const result = await surveyPeers(member, discovery, unconfirmed.length === 0);
+    if (await isReplaced(member, result.answers, discovery, log)) return member.onReplaced();
     if (consensus.isStopped) return;
     // Of two processes with one id, the one with a leader stays, or else the listed one.
     const original = findDuplicate(member, result);
-    const isListed = hasMoved && original?.peerURLs.join() === own.peerURLs.join();
+    const isListed = isMoved && original?.peerURLs.join() === own?.peerURLs.join();
     if (original && (consensus.leaderId === null || isListed)) {
       return member.leave(copyOf(original));
     }
@@ -141,32 +183,75 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     if (leftOver && consensus.leaderId === null) return member.leave(leftOver);
     for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
-      const isBelieved =
-        cluster.timeline && canBelieve(member.incarnations.timeline, cluster.timeline);
-      if (isBelieved && cluster.removedIds.includes(memberId)) member.onRemoved();
+      if (hasRemoved(cluster, member)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
+      // A peer that has moved too may be another copy.
+      if (!hasMoved({ id, peerURLs }, cluster.members)) unconfirmed = [];
     }
-    onFound([...found.values()]);
+    onFound([...unconfirmed.filter(({ id }) => !found.has(id)), ...found.values()]);
+    if (unconfirmed.length > 0 && found.size === 0) {
+      const text = 'this member has a new address, and waits until --join shows its cluster';
+      log.warn('moved', { peerURLs, gaps: result.gaps }, text);
+    }
     if (consensus.leaderId === null) checkCluster(parts, result, log);
-    else if (hasMoved) await recordAddress(parts, log);
+    else if (isMoved) await recordAddress(parts, log);
   }
+}
+
+/** Asks the discovered addresses, and the listed ones or else only the former one of the member. */
+async function surveyPeers(
+  member: ReplicaMember,
+  discovery: Discovery,
+  usesList: boolean,
+): Promise<Survey> {
+  const { memberId } = member;
+  const members = member.peersAndSelf();
+  if (usesList) {
+    return survey(
+      discovery,
+      memberId,
+      members.flatMap(({ peerURLs }) => peerURLs),
+    );
+  }
+  const formerUrls = members.find(({ id }) => id === memberId)?.peerURLs ?? [];
+  const [discovered, former] = await Promise.all([
+    survey(discovery, memberId),
+    survey(
+      listOf(formerUrls, (url) => discovery.describe(url)),
+      memberId,
+    ),
+  ]);
+  return { ...discovered, withOwnId: [...former.withOwnId, ...discovered.withOwnId] };
 }
 
 /**
  * Whether a repair has replaced the cluster of this member by one that has answered. A member
  * leaves its cluster when it is repaired. So if one runs in both clusters, the repair was made with
  * a copy of its data, and replaces nothing.
+ *
+ * Nor does a repair by a member with outdated users and roles, because the caller may not have had
+ * the right to ask for it.
  */
 export async function isReplaced(
   member: ReplicaMember,
   answers: readonly Answer[],
   discovery: Pick<Discovery, 'describe'>,
+  log: LimitedLog,
 ): Promise<boolean> {
-  const { memberId, incarnations } = member;
-  for (const { cluster } of answers.filter(hasCluster)) {
+  const { memberId, incarnations, auth } = member;
+  for (const { url, cluster } of answers.filter(hasCluster)) {
     if (!cluster.timeline || !isReplacedBy(incarnations.timeline, cluster.timeline)) continue;
     const ids = cluster.members.map(({ id }) => id);
     if (ids.includes(memberId)) continue;
+    const place = cluster.timeline.ancestors.indexOf(incarnations.timeline.id);
+    if (auth.view.isEnabled && auth.view.version > (cluster.ancestorAuthVersions[place] ?? 0)) {
+      log.error(
+        'outdated repair',
+        { url, remedy: 'see docs/how-to/runbooks.md, "A repair with outdated users"' },
+        'ignoring a repair by a member that had missed changes of users and roles',
+      );
+      continue;
+    }
     const shared = member.peersAndSelf().filter(({ id }) => ids.includes(id));
     const urls = shared.flatMap(({ peerURLs }) => peerURLs);
     const listed = await survey(

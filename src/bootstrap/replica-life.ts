@@ -3,6 +3,7 @@ import type { Logger } from '../lib/logger.js';
 import { MemberError, type MemberErrorCode } from '../member/errors.js';
 import { RestartForRepair } from '../member/membership/lost-majority.js';
 import type { RepairTrigger } from '../member/membership/repair.js';
+import { isSupersededError } from './unusable-data.js';
 
 /** After these errors the member is over, but its replica can return as a new one. */
 const REJOIN_CODES: readonly MemberErrorCode[] = [
@@ -36,6 +37,8 @@ export interface MemberStart {
   readonly repair: RepairTrigger | null;
   /** For JoiningMember. */
   readonly formerPeerUrls: readonly string[];
+  /** Why the last member was refused. Pass it to `awaitReplacement` instead of starting. */
+  readonly refusal: MemberError | null;
 }
 
 export interface ReplicaLifeParts<Running extends Stoppable> {
@@ -89,12 +92,16 @@ export class ReplicaLife<Running extends Stoppable> {
     await this.current.stop();
   }
 
-  async #startMember(signal: AbortSignal | undefined, repair: RepairTrigger | null): Promise<void> {
+  async #startMember(
+    signal: AbortSignal | undefined,
+    repair: RepairTrigger | null,
+    refusal: MemberError | null = null,
+  ): Promise<void> {
     let onFailure!: (error: Error) => void;
     const failed = new Promise<Error>((resolve) => (onFailure = resolve));
     try {
       const formerPeerUrls = this.#formerPeerUrls;
-      this.current = await this.parts.start({ onFailure, signal, repair, formerPeerUrls });
+      this.current = await this.parts.start({ onFailure, signal, repair, formerPeerUrls, refusal });
     } catch (thrown) {
       if (!this.#canRejoin(thrown)) throw thrown;
       await this.#setAside(thrown);
@@ -116,13 +123,21 @@ export class ReplicaLife<Running extends Stoppable> {
     const { signal } = this.#stopping;
     const isRepair = reason instanceof RestartForRepair;
     const { member } = this.current;
-    this.#formerPeerUrls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
+    // A copy must not join the cluster of its original, unless its own discovery shows that one.
+    const former = isSupersededError(reason) ? [] : member.peersAndSelf();
+    this.#formerPeerUrls = former.flatMap(({ peerURLs }) => peerURLs);
     try {
       await this.current.stop();
       // A member that has joined knows no voters until its first snapshot.
       const isEmpty = member.consensus.configuration.voters.length === 0;
-      if (!isRepair) await this.#setAside(reason, isEmpty);
-      await this.#startMember(signal, isRepair ? 'command' : null);
+      if (isRepair) {
+        await this.#startMember(signal, 'command');
+      } else if (isSupersededError(reason) && !isEmpty) {
+        await this.#startMember(signal, null, reason);
+      } else {
+        await this.#setAside(reason, isEmpty);
+        await this.#startMember(signal, null);
+      }
       this.parts.onRejoined();
     } catch (thrown) {
       if (thrown !== signal.reason) this.parts.onFailure(asError(thrown));

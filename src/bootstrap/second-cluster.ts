@@ -49,7 +49,7 @@ export async function runSecondClusterCheck({ member, clock, logger, discovery }
     gaps = found.gaps;
     if (!isLeader) continue;
     // The repaired member may have an address that this cluster does not know.
-    if (await isReplaced(member, found.answers, discovery)) return member.onReplaced();
+    if (await isReplaced(member, found.answers, discovery, log)) return member.onReplaced();
     const second = findSecondCluster(member, found);
     member.reportSecondCluster(second?.url ?? '');
     if (second?.cluster === undefined) continue;

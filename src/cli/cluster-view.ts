@@ -36,7 +36,12 @@ export interface MemberView extends Details, Partial<Reports> {
 /** See `MemberStatus` in proto/status.proto. */
 type Reports = Pick<
   MemberStatus,
-  'secondClusterUrl' | 'backups' | 'discoveryGaps' | 'restoreId' | 'automaticRestore'
+  | 'secondClusterUrl'
+  | 'backups'
+  | 'discoveryGaps'
+  | 'restoreId'
+  | 'automaticRestore'
+  | 'divergedIds'
 >;
 
 /** See `DescribedMember` in proto/status.proto. */
@@ -124,9 +129,16 @@ function viewOf(described: DescribedMember): MemberView {
     errors: leaderId === 0n ? [EtcdError.noLeader, ...errors] : errors,
   };
   const status = StatusResponse.decode(StatusResponse.encode(fields));
-  const { secondClusterUrl, backups, discoveryGaps, restoreId, automaticRestore } =
+  const { secondClusterUrl, backups, discoveryGaps, restoreId, automaticRestore, divergedIds } =
     described.status;
-  const reports = { secondClusterUrl, backups, discoveryGaps, restoreId, automaticRestore };
+  const reports = {
+    secondClusterUrl,
+    backups,
+    discoveryGaps,
+    restoreId,
+    automaticRestore,
+    divergedIds,
+  };
   return { ...view, ...reports, status, error: '' };
 }
 
@@ -247,6 +259,9 @@ const ALARM = /^(?:memberID:(\d+) +)?alarm:(\w+)/;
 const ALARM_ADVICE: Readonly<Record<string, string>> = {
   NOSPACE: 'delete keys and compact; see docs/how-to/runbooks.md, "Writes fail for lack of space"',
   CORRUPT: 'see docs/how-to/runbooks.md, "Members that differ"',
+  DIVERGED:
+    'that member has acknowledged writes that the cluster has lost; ' +
+    'see docs/how-to/runbooks.md, "Logs that have diverged"',
 };
 
 /** The member that has applied the most. It knows the alarms best. */
@@ -260,10 +275,19 @@ export function alarmsOf(views: readonly MemberView[]): Problem[] {
   return (furthestView(views)?.status?.errors ?? []).flatMap((text) => {
     const [, id = '0', name] = ALARM.exec(text) ?? [];
     if (name === undefined) return [];
-    const member = views.find((view) => view.member.ID === BigInt(id))?.member;
-    const place = id === '0' ? '' : ` at ${member ? shownName(member) : formatId(BigInt(id))}`;
-    return [{ found: `alarm ${name}${place}`, advice: ALARM_ADVICE[name] ?? '' }];
+    return [describeAlarm(name, BigInt(id), views)];
   });
+}
+
+function describeAlarm(name: string, memberId: bigint, views: readonly MemberView[]): Problem {
+  const member = views.find((view) => view.member.ID === memberId)?.member;
+  const place = memberId === 0n ? '' : ` at ${member ? shownName(member) : formatId(memberId)}`;
+  return { found: `alarm ${name}${place}`, advice: ALARM_ADVICE[name] ?? '' };
+}
+
+/** The members with the alarm DIVERGED. */
+export function divergedIds(views: readonly MemberView[]): readonly bigint[] {
+  return furthestView(views)?.divergedIds ?? [];
 }
 
 /** What members report about themselves, except that they have no leader. */
@@ -284,7 +308,8 @@ export function troublesOf(views: readonly MemberView[]): Problem[] {
           : 'see docs/how-to/runbooks.md, "Writes fail for lack of space"',
       })),
   );
-  return [...secondClusters, ...ofMembers];
+  const diverged = divergedIds(views).map((id) => describeAlarm('DIVERGED', id, views));
+  return [...secondClusters, ...diverged, ...ofMembers];
 }
 
 /** Members whose own option says something else than the cluster does. */

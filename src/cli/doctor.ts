@@ -22,6 +22,7 @@ import {
   alarmsOf,
   askEndpoints,
   type ClusterReport,
+  divergedIds,
   furthestIndex,
   type MemberView,
   notableZones,
@@ -408,7 +409,9 @@ export function judgeCluster(report: ClusterReport): Finding[] {
   findings.push(
     ...voterOptionsOf(report).map(({ found, advice }) => warning('voters', found, advice)),
   );
-  findings.push(...views.map((view) => judgeMember(view, furthestIndex(views), whole)));
+  // A restart would not help a member that has diverged. Its alarm has the advice.
+  const others = views.filter(({ member }) => !divergedIds(views).includes(member.ID));
+  findings.push(...others.map((view) => judgeMember(view, furthestIndex(views), whole)));
   if (versions.size > 1) {
     findings.push(
       warning(

@@ -6,8 +6,8 @@ import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
-/** See AlarmType in proto/rpc.proto. In requests `none` means all types except `restored`. */
-export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100 } as const;
+/** See AlarmType in proto/rpc.proto. In requests `none` means the alarms that stop writes. */
+export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100, diverged: 101 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
 
 /** etcd's AlarmAction. */
@@ -42,8 +42,12 @@ export function encodeAlarms(alarms: readonly Alarm[]): Buffer {
   });
 }
 
-function isAlarmType(type: number): type is AlarmType {
+function stopsWrites(type: number): boolean {
   return type === AlarmType.noSpace || type === AlarmType.corrupt;
+}
+
+function isAlarmType(type: number): type is AlarmType {
+  return stopsWrites(type) || type === AlarmType.diverged;
 }
 
 /*
@@ -124,7 +128,8 @@ export class AlarmTable {
     const all = [...this.#alarms.values()].sort((a, b) =>
       encodeAlarmKey(a).compare(encodeAlarmKey(b)),
     );
-    return type === AlarmType.none ? all : all.filter((alarm) => alarm.type === type);
+    if (type === AlarmType.none) return all.filter((alarm) => stopsWrites(alarm.type));
+    return all.filter((alarm) => alarm.type === type);
   }
 
   find(type: AlarmType, memberId: bigint): Alarm | null {

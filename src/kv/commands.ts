@@ -55,6 +55,9 @@ export const SETTINGS_VERSION = 5;
 /** From this version on, all members understand joint changes of the voters. */
 export const JOINT_CHANGE_VERSION = 5;
 
+/** From this version on, all members know the alarm DIVERGED. */
+export const DIVERGED_ALARM_VERSION = 5;
+
 /**
  * The version of release 0.2.0, with which every cluster begins. This build cannot apply the
  * commands of an earlier one.

@@ -29,6 +29,7 @@ export const FRESH_STATE: StateRecord = {
   timelineId: 0n,
   timelineOrigin: 0n,
   timelineAncestors: [],
+  ancestorAuthVersions: [],
   timelineRestoredFrom: [],
   ...NO_SETTINGS,
   timelineRestores: [],

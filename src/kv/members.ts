@@ -119,6 +119,8 @@ export interface TimelineRecord {
   readonly id: bigint;
   readonly origin: bigint;
   readonly ancestors: readonly bigint[];
+  /** See StateRecord in proto/store.proto. */
+  readonly ancestorAuthVersions: readonly number[];
   /**
    * The timelines of the backups that the cluster has restored, and those that it passed over. They
    * are no `ancestors`: their members may be alive and have newer data, so they must not give way.
@@ -297,6 +299,7 @@ export class MemberTable {
       id: 0n,
       origin: 0n,
       ancestors: [],
+      ancestorAuthVersions: [],
       restoredFrom: [],
       restores: [],
     },

@@ -92,7 +92,8 @@ export class KvStateMachine {
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
     const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
     const { timelineRestoredFrom: restoredFrom, timelineRestores: restores } = state;
-    const timeline = { id, origin, ancestors, restoredFrom, restores };
+    const { ancestorAuthVersions } = state;
+    const timeline = { id, origin, ancestors, ancestorAuthVersions, restoredFrom, restores };
     const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
     const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
@@ -450,6 +451,7 @@ export class KvStateMachine {
       timelineId: this.timeline.id,
       timelineOrigin: this.timeline.origin,
       timelineAncestors: this.timeline.ancestors,
+      ancestorAuthVersions: this.timeline.ancestorAuthVersions,
       timelineRestoredFrom: this.timeline.restoredFrom,
       ...this.settings,
       timelineRestores: this.timeline.restores,

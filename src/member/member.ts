@@ -217,6 +217,11 @@ export class Member implements MemberApi {
     return [...restores, id, ...ancestors, ...restoredFrom].slice(1);
   }
 
+  /** See StateRecord in proto/store.proto. */
+  get ancestorAuthVersions(): readonly number[] {
+    return this.#keySpace.kv.timeline.ancestorAuthVersions;
+  }
+
   /** Whether some member has the alarm CORRUPT. */
   get hasCorruptAlarm(): boolean {
     return this.#keySpace.kv.alarms.has(AlarmType.corrupt);

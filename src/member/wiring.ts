@@ -101,6 +101,7 @@ export function wire(
     transport,
     stateMachine: applier,
     onForwardedRequest: answerForwarded,
+    onRejectedByPeer,
     onConfiguration: () => peerAddresses.refresh(),
     logger: logger.child({ component: 'raft' }),
     onFailure,
@@ -149,6 +150,7 @@ export function wire(
     knownMembers,
     timeline,
     leave,
+    onRejectedByPeer,
   );
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
   const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
@@ -213,6 +215,10 @@ export function wire(
     membership.onApplied(command);
     changes.onApplied(command);
     incarnations.onMembers();
+  }
+
+  function onRejectedByPeer(peer: bigint): void {
+    corruption.reportDiverged(peer);
   }
 
   function onCommandVersion(used: number): void {

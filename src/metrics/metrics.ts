@@ -4,12 +4,12 @@ import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ScheduledBackups } from '../backup/schedule.js';
-import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberApi, MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
+import { ALARM_NAMES } from '../member/status/problems.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
@@ -328,7 +328,7 @@ function addDisk(
   );
 }
 
-/** The limits of the key space, and the alarms that stop writes. */
+/** The limits of the key space, and the alarms of members. */
 function addLimits(out: MetricsText, { quotaBytes, memory, alarms }: MemberMeters): void {
   if (quotaBytes !== null) {
     out.gauge('etcd_server_quota_backend_bytes', 'Quota for the key space on disk.', quotaBytes);
@@ -342,7 +342,7 @@ function addLimits(out: MetricsText, { quotaBytes, memory, alarms }: MemberMeter
     'The active alarms of all members.',
     alarms.map(({ memberId, type }) => [
       {
-        alarm_type: type === AlarmType.noSpace ? 'NOSPACE' : 'CORRUPT',
+        alarm_type: ALARM_NAMES[type],
         server_id: formatId(memberId),
       },
       1,

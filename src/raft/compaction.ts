@@ -1,4 +1,4 @@
-import type { LogIndex, SnapshotMarker } from './messages.js';
+import type { LogIndex } from './messages.js';
 import type { RaftOptions } from './options.js';
 import type { Raft } from './raft.js';
 
@@ -76,19 +76,15 @@ async function cutLog(
   target: typeof diskTarget,
 ): Promise<void> {
   const { log, disk } = raft;
-  if (isDueInMemory(raft)) log.compact(markerAt(raft, compactionTarget(raft, persistedIndex)));
+  if (isDueInMemory(raft)) log.compact(log.markerAt(compactionTarget(raft, persistedIndex)));
   const index = target(raft, persistedIndex);
   // A snapshot was installed meanwhile, or only the log in memory was due.
   if (index <= disk.markerIndex) return;
   const unneeded = Math.min(index, raft.replicatedIndex, ...neededByPeers(raft));
-  if (unneeded > log.marker.index) log.compact(markerAt(raft, unneeded));
-  const marker = markerAt(raft, index);
+  if (unneeded > log.marker.index) log.compact(log.markerAt(unneeded));
+  const marker = log.markerAt(index);
   await disk.compact(marker);
   raft.ports.logger.debug({ index, term: marker.term }, 'compacted log');
-}
-
-function markerAt({ log }: Raft, index: LogIndex): SnapshotMarker {
-  return { index, term: log.termAt(index)!, configuration: log.configurationAt(index) };
 }
 
 /** The last entry that the disk need not keep. At least the marker's index. */

@@ -1,4 +1,5 @@
 import { RaftkvError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 
 /** A log record is damaged. The member must stop. */
 export class CorruptRecordError extends RaftkvError {
@@ -58,4 +59,21 @@ export class SnapshotExpiredError extends RaftkvError {
  */
 export class InvariantError extends RaftkvError {
   readonly code = 'RAFT_INVARIANT';
+}
+
+/**
+ * The other members have a leader whose log lacks entries that this member knows to be committed.
+ * The member stops, and its data are unchanged.
+ */
+export class DivergedError extends RaftkvError {
+  readonly code = 'RAFT_DIVERGED';
+
+  constructor(peer: bigint, commitIndex: number) {
+    super(
+      `the log of this member, committed through index ${commitIndex}, has diverged from the log ` +
+        `of member ${formatId(peer)} and its cluster. Their disks were probably returned to ` +
+        'snapshots, so this data directory may have the only copy of acknowledged writes. Keep ' +
+        'it, and decide which data to use: see docs/how-to/runbooks.md, "Logs that have diverged"',
+    );
+  }
 }

@@ -73,6 +73,11 @@ export class Progress {
   isWatched = false;
   /** The peer has replied that it understands `leaderSavedIndex`. */
   hasFollowerCommit = false;
+  /**
+   * The peer has accepted a LogSummary. A lost message resets it, because the next one may reach
+   * another process with other data.
+   */
+  isLogCompared = false;
 
   /**
    * Index of the entry that removed the peer, or null. A removed peer does not count for any

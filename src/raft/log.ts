@@ -1,5 +1,14 @@
 import { InvariantError } from './errors.js';
-import type { Configuration, LogEntry, LogIndex, SnapshotMarker, Term } from './messages.js';
+import {
+  type Configuration,
+  type EntryId,
+  type LogEntry,
+  type LogIndex,
+  type LogSummary,
+  MAX_TERM_HISTORY,
+  type SnapshotMarker,
+  type Term,
+} from './messages.js';
 
 /** The log in memory. That on disk may begin later: see LocalDisk.markerIndex. */
 export class RaftLog {
@@ -14,11 +23,14 @@ export class RaftLog {
   #epoch = 0;
   /** The entries that change the configuration, ascending. */
   #changes: LogEntry[] = [];
+  /** See LogSummary. It may lack the oldest terms, but has no gaps. */
+  #termHistory: EntryId[];
   /** Called whenever another configuration is in force. */
   onConfiguration: () => void = () => {};
 
   constructor(marker: SnapshotMarker, entries: readonly LogEntry[]) {
     this.#marker = marker;
+    this.#termHistory = [...(marker.termHistory ?? [])];
     for (const entry of entries) this.append(entry);
   }
 
@@ -106,6 +118,24 @@ export class RaftLog {
     return this.#entries[index - this.firstIndex]?.term ?? null;
   }
 
+  /** 0 when the log does not hold `index`. */
+  checksumAt(index: LogIndex): number {
+    return this.#entries[index - this.firstIndex]?.checksum ?? 0;
+  }
+
+  /** Describes the log through `lastIndex`, which is not before the marker. */
+  summary(lastIndex = this.lastIndex): LogSummary {
+    const termHistory = this.#termHistory.filter(({ index }) => index <= lastIndex);
+    return { lastIndex, termHistory: termHistory.slice(-MAX_TERM_HISTORY) };
+  }
+
+  /** The marker of a snapshot through `index`, which the log holds. */
+  markerAt(index: LogIndex): SnapshotMarker {
+    const { termHistory } = this.summary(index);
+    const configuration = this.configurationAt(index);
+    return { index, term: this.termAt(index)!, configuration, termHistory };
+  }
+
   /** Whether a log that ends in (term, index) is at least as up-to-date as this one (§5.4.1). */
   isUpToDate(lastLogTerm: Term, lastLogIndex: LogIndex): boolean {
     return (
@@ -121,11 +151,20 @@ export class RaftLog {
           `index ${this.lastIndex})`,
       );
     }
+    if (entry.term > this.lastTerm || this.#isFirstCommandOfTerm(entry)) {
+      this.#termHistory.push({ index: entry.index, term: entry.term, checksum: entry.checksum });
+    }
     this.#ends.push(this.#endAt(this.lastIndex) + entry.sizeBytes);
     this.#entries.push(entry);
     if (!entry.configuration) return;
     this.#changes.push(entry);
     this.onConfiguration();
+  }
+
+  #isFirstCommandOfTerm(entry: LogEntry): boolean {
+    const history = this.#termHistory;
+    const hasOnlyStart = history.at(-2)?.term !== entry.term && history.at(-1)?.term === entry.term;
+    return hasOnlyStart && entry.payload.length > 0;
   }
 
   /** Deletes the entries from `index` on. */
@@ -138,6 +177,7 @@ export class RaftLog {
     this.#entries.length = index - this.firstIndex;
     this.#ends.length = index - this.#marker.index;
     this.#epoch++;
+    this.#termHistory = this.#termHistory.filter((entry) => entry.index < index);
     const kept = this.#changes.filter((change) => change.index < index);
     if (kept.length === this.#changes.length) return;
     this.#changes = kept;
@@ -184,6 +224,8 @@ export class RaftLog {
     this.#ends.splice(0, marker.index - this.#marker.index);
     this.#marker = marker;
     this.#changes = this.#changes.filter((change) => change.index > marker.index);
+    const following = this.#termHistory.filter(({ index }) => index > marker.index);
+    this.#termHistory = [...this.summary(marker.index).termHistory, ...following];
   }
 
   /** Called after a snapshot was installed. Without `keepFollowing` the log is empty. */
@@ -197,6 +239,7 @@ export class RaftLog {
     this.#ends = [0];
     this.#marker = marker;
     this.#changes = [];
+    this.#termHistory = [...(marker.termHistory ?? [])];
     this.#epoch++;
     this.onConfiguration();
   }

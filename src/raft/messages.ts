@@ -1,4 +1,5 @@
 import type * as wire from '../rpc/generated/raftkv.raft.js';
+import type { EntryId } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
 /**
@@ -98,7 +99,12 @@ export interface SnapshotMarker {
   readonly index: LogIndex;
   readonly term: Term;
   readonly configuration: Configuration;
+  /** The part of `LogSummary.termHistory` through `index`. Absent if it is not known. */
+  readonly termHistory?: readonly EntryId[];
 }
+
+/** Limits the term history, which has up to two entries for each term with a leader. */
+export const MAX_TERM_HISTORY = 64;
 
 // The messages of proto/raft.proto, as consensus uses them.
 export type AppendEntriesArgs = Omit<wire.AppendEntriesArgs, 'records'> & {
@@ -114,6 +120,7 @@ export type {
   ForwardProposalsArgs,
   ForwardProposalsReply,
   InstallSnapshotReply,
+  LogSummary,
   ReadIndexArgs,
   ReadIndexReply,
   RequestVoteArgs,
@@ -121,6 +128,7 @@ export type {
   TimeoutNowArgs,
   TimeoutNowReply,
 } from '../rpc/generated/raftkv.raft.js';
+export type { EntryId };
 
 /** A pre-candidate asks for pre-votes, without a new term (thesis 9.6). */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';

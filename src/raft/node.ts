@@ -1,5 +1,6 @@
 import { MalformedMessageError } from '../rpc/wire.js';
 import { compactApplied } from './compaction.js';
+import { onDivergedPeer } from './divergence.js';
 import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
 import { changeConfiguration, type ChangeRefusal } from './membership.js';
@@ -101,6 +102,14 @@ export class RaftNode {
     this.#raft.isParticipating = false;
     await task();
     this.#raft.participate();
+  }
+
+  /**
+   * Call it repeatedly while `peer` belongs to a working cluster whose log has diverged from the
+   * log of this member. Consensus fails with DivergedError, unless it has a leader of its own.
+   */
+  onDivergedPeer(peer: MemberId): void {
+    this.#raft.guard(() => onDivergedPeer(this.#raft, peer));
   }
 
   /** Removes the applied entries from the disk. After a restart, peers get a snapshot instead. */

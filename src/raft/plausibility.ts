@@ -2,14 +2,7 @@ import { formatId } from '../lib/ids.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { mayFollow } from './configuration.js';
 import type { RaftLog } from './log.js';
-import type {
-  AppendEntriesArgs,
-  Configuration,
-  LogEntry,
-  LogIndex,
-  MemberId,
-  Term,
-} from './messages.js';
+import type { AppendEntriesArgs, Configuration, LogEntry, MemberId, Term } from './messages.js';
 import type { StateMachine } from './ports.js';
 
 /*
@@ -22,7 +15,6 @@ import type { StateMachine } from './ports.js';
 interface Receiver {
   readonly currentTerm: Term;
   readonly leaderId: MemberId | null;
-  readonly commitIndex: LogIndex;
   readonly log: RaftLog;
   readonly ports: { readonly stateMachine: Pick<StateMachine, 'checkEntry'> };
 }
@@ -48,7 +40,7 @@ export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): vo
     const { index, configuration } = entry;
     if (before === null) {
       if (index <= log.marker.index || log.termAt(index) === entry.term) continue;
-      checkFirstNewEntry(receiver, args, entry);
+      checkFirstNewEntry(log, entry);
       before = log.configurationAt(index - 1);
     }
     if (configuration && !mayFollow(before, configuration)) {
@@ -61,23 +53,11 @@ export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): vo
   }
 }
 
-function checkFirstNewEntry(
-  receiver: Receiver,
-  args: AppendEntriesArgs,
-  { index, term }: LogEntry,
-): void {
-  const previousTerm = receiver.log.termAt(index - 1) ?? 0;
+function checkFirstNewEntry(log: RaftLog, { index, term }: LogEntry): void {
+  const previousTerm = log.termAt(index - 1) ?? 0;
   if (term === 0 || term < previousTerm) {
     throw new MalformedMessageError(
       `entry ${index} of term ${term} cannot follow one of term ${previousTerm}`,
-    );
-  }
-  // If the leader that this member already follows lacks a committed entry, their data differ.
-  // This member must not serve reads with its own any more, so Raft.truncateFrom stops it.
-  const isFollowed = args.term === receiver.currentTerm && args.leaderId === receiver.leaderId;
-  if (index <= receiver.commitIndex && !isFollowed) {
-    throw new MalformedMessageError(
-      `entry ${index} of term ${term} replaces one that is committed`,
     );
   }
 }

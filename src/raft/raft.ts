@@ -101,6 +101,11 @@ export class Raft {
   /** Settles when the latest chunk was written or discarded. */
   chunkUnderWay: Promise<void> = Promise.resolve();
 
+  /** The latest leader that this member has rejected because their logs have diverged. */
+  divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
+  /** Since when (clock, ms) it has known of a diverged cluster, and has had no leader itself. */
+  divergedSince: number | null = null;
+
   // Volatile on a candidate: the members that granted their vote.
   readonly votes = new Set<MemberId>();
 
@@ -264,6 +269,7 @@ export class Raft {
     if (term > this.currentTerm || this.role !== 'follower' || this.leaderId !== leaderId) {
       this.becomeFollower(term, leaderId);
     }
+    this.divergedSince = null;
     this.lastHeardFromLeader = this.ports.clock.now();
   }
 
@@ -303,6 +309,7 @@ export class Raft {
     );
     this.role = 'leader';
     this.leaderId = this.id;
+    this.divergedSince = null;
     this.votes.clear();
     this.progress.clear();
     trackMembers(this, this.log.lastIndex + 1, this.ports.clock.now());

@@ -1,13 +1,12 @@
-import { clusterOf, isReplaced } from '../bootstrap/rediscovery.js';
+import { clusterOf, hasRemoved, isReplaced } from '../bootstrap/rediscovery.js';
 import { type Discovery, isSameCluster, listOf, survey } from '../bootstrap/survey.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
-import type { Logger } from '../lib/logger.js';
+import { LimitedLog, type Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { PeerAddress } from '../raft/ports.js';
-import { canBelieve } from '../raft/timeline.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';
@@ -26,6 +25,7 @@ export type Rejection = 'removed' | 'replaced';
 export class PeerNetwork {
   readonly transport: GrpcTransport;
   readonly meters = new PeerMeters();
+  readonly #log: LimitedLog;
   #tls: PortTls | null;
   /** The last known peer URLs of the other members. */
   #urls: readonly string[];
@@ -47,6 +47,7 @@ export class PeerNetwork {
     private readonly onRejected: (reason: Rejection) => void,
     private readonly logger: Logger,
   ) {
+    this.#log = new LimitedLog(logger);
     this.#tls = tls;
     this.#urls = otherPeerUrls(config);
     const currentTls = () => this.#tls?.client ?? null;
@@ -75,8 +76,11 @@ export class PeerNetwork {
   /**
    * Connects to the peers of a member whose data has been loaded. Its data, not the configuration,
    * has their current URLs.
+   *
+   * @param found see `setFound`
    */
-  async connect(member: Member): Promise<void> {
+  async connect(member: Member, found: readonly PeerAddress[] = []): Promise<void> {
+    this.#found = found;
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#member = member;
     this.secret?.upgrade.follow(() => member.commandVersion);
@@ -114,7 +118,7 @@ export class PeerNetwork {
   async #checkRepair(url: string): Promise<void> {
     const discovery = listOf([url], this.describe);
     const { answers } = await survey(discovery, this.identity.memberId);
-    if (await isReplaced(this.#member, answers, discovery)) this.onRejected('replaced');
+    if (await isReplaced(this.#member, answers, discovery, this.#log)) this.onRejected('replaced');
   }
 
   /** Asks the peers for the current members. Null when no peer answers. */
@@ -130,9 +134,7 @@ export class PeerNetwork {
       .filter((cluster) => isSameCluster(cluster, { clusterId, timeline }))
       .sort((a, b) => changes(b) - changes(a));
     if (found === undefined) return null;
-    const isRemoved = found.removedIds.includes(memberId);
-    const isBelieved = found.timeline && canBelieve(timeline, found.timeline);
-    if (isRemoved && isBelieved) this.onRejected('removed');
+    if (hasRemoved(found, this.#member)) this.onRejected('removed');
     return found.members;
   }
 

@@ -3,6 +3,7 @@ import {
   checkOnlyVoter,
   describeMember,
   runRediscovery,
+  unconfirmedPeers,
 } from '../bootstrap/rediscovery.js';
 import { runSecondClusterCheck } from '../bootstrap/second-cluster.js';
 import type { Discovery } from '../bootstrap/survey.js';
@@ -80,6 +81,10 @@ export class Replica {
     const { leavesOnStop, signal = this.#closing.signal } = this.parts;
     const discovery = this.discovery(signal);
     return checkOnlyVoter({ member, peerURLs: this.#peerURLs, discovery, leavesOnStop });
+  }
+
+  unconfirmedPeers(member: Member): PeerAddress[] {
+    return unconfirmedPeers(member, this.#peerURLs);
   }
 
   /** Runs until the member stops. */

@@ -21,7 +21,7 @@ import {
   API,
   openData,
   readSecrets,
-  replaceIfDamaged,
+  replaceIfUnusable,
   Resources,
   type ServerHooks,
   type Startup,
@@ -149,9 +149,10 @@ async function start(given: Startup): Promise<Server> {
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   await requireFreePorts(given.config, signal);
   const startup = await withReplica(given);
-  const onDamage = (thrown: unknown) => replaceIfDamaged(thrown, startup);
-  const data = await openData(startup).catch(onDamage);
-  const running = await startMember(startup, data).catch(onDamage);
+  const onFailure = (thrown: unknown) => replaceIfUnusable(thrown, startup);
+  if (startup.refusal) await onFailure(startup.refusal);
+  const data = await openData(startup).catch(onFailure);
+  const running = await startMember(startup, data).catch(onFailure);
   const { member, peers, peerUrls } = running;
   const { services, ready, urls } = await serveClients(startup, data, running);
   resources.add(() => member.handOver());

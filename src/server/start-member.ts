@@ -78,7 +78,7 @@ export async function startMember(
       if (config.forceNewCluster) await markFlagAsUsed(directory.disk);
       await replica?.checkOnlyVoter(loaded);
       signal?.throwIfAborted();
-      await peers.connect(loaded);
+      await peers.connect(loaded, replica?.unconfirmedPeers(loaded));
       if (!replica) checks = new StaticMember(loaded, peers.describe, clock);
       const { bootstrap } = config;
       if (!(bootstrap instanceof ConfigError)) await checks?.requireNoSecondCluster(bootstrap);

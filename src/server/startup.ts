@@ -1,6 +1,6 @@
 import { randomBytes } from 'node:crypto';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
-import { awaitReplacement } from '../bootstrap/damaged-replica.js';
+import { awaitReplacement, isSupersededError } from '../bootstrap/unusable-data.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { readRootPassword } from '../config/credentials.js';
 import { directoriesOf } from '../config/directories.js';
@@ -84,6 +84,7 @@ export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readSecr
   /** See MemberStart. */
   readonly repair: RepairTrigger | null;
   readonly formerPeerUrls: readonly string[];
+  readonly refusal: Error | null;
   /** Only in a self-managed cluster. */
   readonly replica?: Replica;
 }
@@ -136,15 +137,16 @@ export async function openData(startup: Startup) {
 }
 
 /**
- * Rejects with the error of a start. A replica with damaged files first waits until its cluster can
- * replace them, and then rejects with an error that makes it join again.
+ * Rejects with the error of a start. A replica whose data are damaged or superseded first waits
+ * until its cluster can replace them, and then rejects with an error that makes it join again.
  */
-export async function replaceIfDamaged(thrown: unknown, startup: Startup): Promise<never> {
+export async function replaceIfUnusable(thrown: unknown, startup: Startup): Promise<never> {
   const { config, logger, replica, waiting, signal = new AbortController().signal } = startup;
   // With --wal-dir, a log that is missing is more likely a disk that is not mounted.
   const isLogLost = thrown instanceof LogElsewhereError && config.walDir === null;
-  if (!replica || !config.selfManagement || !(isDamage(thrown) || isLogLost)) throw thrown;
-  logger.error({ err: thrown }, 'the data of this member are damaged');
+  const isDamaged = isDamage(thrown) || isLogLost;
+  if (!replica || !config.selfManagement || !(isDamaged || isSupersededError(thrown))) throw thrown;
+  logger.error({ err: thrown }, `the data of this member are ${isDamaged ? 'damaged' : 'refused'}`);
   await waiting.openProbes();
   const marker = await storedIdentity(config.dataDir).catch(() => null);
   throw await awaitReplacement(thrown, {

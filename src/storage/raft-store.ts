@@ -12,7 +12,7 @@ import {
 } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
 import type { Timeline } from '../raft/timeline.js';
-import { KnownMembers, LogState, type Member } from '../rpc/generated/raftkv.store.js';
+import { KnownMembers, LogState, type Member, TermHistory } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
 import {
@@ -28,9 +28,10 @@ import { DamageError, earlierFormat, LogElsewhereError } from './errors.js';
 import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
 
-/** The keys of LogState and KnownMembers. All other keys are those of chunks. */
+/** The keys of LogState, KnownMembers and TermHistory. All other keys are those of chunks. */
 export const STATE_KEY = Buffer.from('s');
 const MEMBERS_KEY = Buffer.from('m');
+const HISTORY_KEY = Buffer.from('t');
 
 /**
  * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So
@@ -220,11 +221,17 @@ export class RaftStoreOnDisk implements RaftStore {
       );
     }
     const hardState = { currentTerm, votedFor: candidateId === 0n ? null : candidateId };
-    return {
-      hardState,
-      snapshot: { index, term, configuration: configurationFrom(this.#state) },
-      entries,
+    const history =
+      this.database.get(HISTORY_KEY) &&
+      TermHistory.decode(readRecord(path, this.database, HISTORY_KEY, 'the term history'));
+    const isKnown = history?.snapshotIndex === index && history.entries.length > 0;
+    const snapshot = {
+      index,
+      term,
+      configuration: configurationFrom(this.#state),
+      ...(isKnown && { termHistory: history.entries }),
     };
+    return { hardState, snapshot, entries };
   }
 
   /** See kvDatabase. */
@@ -269,10 +276,15 @@ export class RaftStoreOnDisk implements RaftStore {
 
   async compact(marker: SnapshotMarker): Promise<void> {
     this.#moveMarker(marker);
+    const saved = this.#enqueue({
+      stage: (operations) => operations.push(historyOperation(marker)),
+    });
     const { before, after } = this.#chunks.bytesAround(marker.index);
     // It never copies more than it frees.
-    if (this.#replacing || before < Math.max(this.minFreedBytes, after)) return this.#enqueue({});
-    this.#replacing = this.#replaceDatabase().finally(() => (this.#replacing = null));
+    if (this.#replacing || before < Math.max(this.minFreedBytes, after)) return saved;
+    this.#replacing = saved
+      .then(() => this.#replaceDatabase())
+      .finally(() => (this.#replacing = null));
     return this.#replacing;
   }
 
@@ -294,8 +306,11 @@ export class RaftStoreOnDisk implements RaftStore {
     if (!keepFollowing) this.#lastIndex = marker.index;
     this.#state = { ...this.#state, generation: this.generation + 1 };
     this.#moveMarker(marker);
-    if (keepFollowing) return this.#enqueue({ needsCheckpoint: true });
-    return this.#enqueue({ stage: () => this.#chunks.dropAll(), needsCheckpoint: true });
+    const stage = (operations: BatchOperation[]): void => {
+      operations.push(historyOperation(marker));
+      if (!keepFollowing) this.#chunks.dropAll();
+    };
+    return this.#enqueue({ stage, needsCheckpoint: true });
   }
 
   /** Waits for all changes, then closes the database. */
@@ -417,7 +432,9 @@ export class RaftStoreOnDisk implements RaftStore {
   /** A generator, so that the database copies a long log in several turns of the event loop. */
   *#copyTo(successor: Database, state: LogState): Iterable<BatchOperation> {
     yield* this.#chunks.moveTo(successor, state.snapshotIndex);
-    yield { key: MEMBERS_KEY, value: this.database.get(MEMBERS_KEY) ?? null };
+    for (const key of [MEMBERS_KEY, HISTORY_KEY]) {
+      yield { key, value: this.database.get(key) ?? null };
+    }
     yield stateOperation({ ...state, chunkSum: this.#chunks.sum });
   }
 
@@ -516,6 +533,11 @@ function fieldsOf({ index, term, configuration }: SnapshotMarker) {
 
 function stateOperation(state: Partial<LogState>): BatchOperation {
   return { key: STATE_KEY, value: seal(LogState.encode(state)) };
+}
+
+function historyOperation({ index, termHistory = [] }: SnapshotMarker): BatchOperation {
+  const record = TermHistory.encode({ snapshotIndex: index, entries: termHistory });
+  return { key: HISTORY_KEY, value: seal(record) };
 }
 
 function membersOperation(members: readonly KnownMember[]): BatchOperation {

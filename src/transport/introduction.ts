@@ -31,6 +31,7 @@ export function introductionTo(
     isForEntries,
     timeline: incarnations.timeline,
     skipsVersion1: true,
+    isLeaderless: incarnations.isLeaderless,
   };
 }
 
@@ -82,13 +83,13 @@ export function mismatchOf(
  * member may stop if a later incarnation of it exists.
  */
 export function staleIncarnationOf(
-  { fromId, incarnation, knownIncarnation, timeline }: Introduction,
+  { fromId, incarnation, knownIncarnation, timeline, isLeaderless }: Introduction,
   { incarnations }: IntroducedMember,
 ): CallStatus | null {
   const isAccepted =
     incarnation &&
     timeline &&
-    incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline);
+    incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline, isLeaderless);
   if (isAccepted) return null;
   return {
     code: Status.PERMISSION_DENIED,

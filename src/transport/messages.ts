@@ -1,7 +1,7 @@
 import { asError } from '../lib/errors.js';
 import { decodeRecords, detachedRecords, recordViews } from '../raft/entry-codec.js';
 import type * as raft from '../raft/messages.js';
-import { configurationFrom, isWellFormed } from '../raft/messages.js';
+import { configurationFrom, isWellFormed, MAX_TERM_HISTORY } from '../raft/messages.js';
 import {
   AppendEntriesArgs,
   type InstallSnapshotArgs,
@@ -161,6 +161,8 @@ function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
     leaderId: message.leaderId,
     prevLogIndex: message.prevLogIndex,
     prevLogTerm: message.prevLogTerm,
+    prevLogChecksum: message.prevLogChecksum,
+    logSummary: message.logSummary,
     entries: decodeEntries(message.records),
     leaderCommit: message.leaderCommit,
     round: message.round,
@@ -177,7 +179,13 @@ function decodeEntries(records: Buffer): raft.LogEntry[] {
   }
 }
 
-function checkVote({ term, lastLogTerm }: raft.RequestVoteArgs): void {
+function checkTermHistory({ length }: readonly raft.EntryId[] = []): void {
+  if (length <= MAX_TERM_HISTORY) return;
+  throw malformed(`the term history has ${length} entries, expected at most ${MAX_TERM_HISTORY}`);
+}
+
+function checkVote({ term, lastLogTerm, logSummary }: raft.RequestVoteArgs): void {
+  checkTermHistory(logSummary?.termHistory);
   if (lastLogTerm > term) throw malformed(`last log term ${lastLogTerm} is above term ${term}`);
 }
 
@@ -186,6 +194,7 @@ function checkVote({ term, lastLogTerm }: raft.RequestVoteArgs): void {
  * leader's own (§5.3, §5.4).
  */
 function checkEntries(args: raft.AppendEntriesArgs): void {
+  checkTermHistory(args.logSummary?.termHistory);
   const [first] = args.entries;
   if (first && first.index !== args.prevLogIndex + 1) {
     throw malformed(`entries begin at index ${first.index}, expected ${args.prevLogIndex + 1}`);
@@ -209,6 +218,7 @@ function withConfiguration({ snapshot, ...args }: InstallSnapshotArgs): raft.Ins
 }
 
 function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
+  checkTermHistory(snapshot.termHistory);
   if (snapshot.term > term) {
     throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
   }

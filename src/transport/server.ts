@@ -218,10 +218,11 @@ function streamHandler(
         return transport.peerOf(fromId).accept(stream, introduction);
       }
       onRejected(peerAddress, rejection.message);
-      // The caller would stop, and does not learn the timeline of this member.
-      const isDoubtful =
-        rejection.message === REMOVED &&
-        !(timeline && canBelieve(timeline, transport.options.incarnations.timeline));
+      // The caller would stop, and learns neither the timeline nor the leader of this member.
+      const { incarnations } = transport.options;
+      const isCertain =
+        timeline && canBelieve(timeline, incarnations.timeline) && !incarnations.isLeaderless;
+      const isDoubtful = rejection.message === REMOVED && !isCertain;
       stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));

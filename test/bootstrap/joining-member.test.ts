@@ -9,6 +9,7 @@ import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { ManualClock } from '../manual-clock.js';
+import { NO_CLUSTER } from '../transport/messages.js';
 
 /** Replicas whose URLs are single letters. */
 class Replicas {
@@ -78,8 +79,7 @@ class Replicas {
     const identity = this.identities.get(url);
     if (identity === undefined) return joining.describe();
     const { memberId, clusterId, initialMembers: members, firstRevision = 0 } = identity;
-    const described = { clusterId, memberId, members, removedIds: [], commandVersion: 0 };
-    const cluster = { ...described, timeline: undefined };
+    const cluster = { ...NO_CLUSTER, clusterId, memberId, members };
     return { ...NO_ANSWER, id: memberId, peerURLs: [url], cluster, leaderId: 0n, firstRevision };
   }
 }
@@ -167,8 +167,7 @@ test('a replica joins neither of two clusters, also if only their timelines diff
   const replicas = new Replicas();
   const lead = (url: string, id: bigint, clusterId: bigint, timelineId: bigint) => {
     const timeline = { id: timelineId, origin: 0n, isOpen: false, ancestors: [] };
-    const rest = { memberId: id, members: [], removedIds: [], commandVersion: 0 };
-    const cluster = { clusterId, timeline, ...rest };
+    const cluster = { ...NO_CLUSTER, clusterId, timeline, memberId: id };
     const answer = { ...NO_ANSWER, id, peerURLs: [url], cluster, leaderId: id };
     replicas.members.set(url, answer);
   };

@@ -8,6 +8,7 @@ import type { Member } from '../../src/member/member.js';
 import type { Timeline } from '../../src/raft/timeline.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { ManualClock } from '../manual-clock.js';
+import { NO_CLUSTER } from '../transport/messages.js';
 
 const empty = (id: bigint, url: string): Replica => ({ ...NO_ANSWER, id, peerURLs: [url] });
 
@@ -15,7 +16,7 @@ const OWN = { number: 1, id: 4n };
 const TIMELINE: Timeline = { id: 5n, origin: 0n, isOpen: false, ancestors: [] };
 
 function leader(id: bigint, url: string, clusterId: bigint, timeline = TIMELINE): Replica {
-  const cluster = { clusterId, memberId: id, members: [], removedIds: [], commandVersion: 0 };
+  const cluster = { ...NO_CLUSTER, clusterId, memberId: id };
   return { ...empty(id, url), leaderId: id, cluster: { ...cluster, timeline } };
 }
 
@@ -37,6 +38,7 @@ async function endOf(
     memberId: 1n,
     clusterId: 7n,
     incarnations: { timeline: TIMELINE, own: OWN },
+    auth: { view: { isEnabled: false, version: 2 } },
     consensus,
     removedIds: new Set(),
     status: () => ({ lastApplied: 0 }),
@@ -110,13 +112,14 @@ test('initial members without data give up when the one with the backup has lost
 });
 
 test('a member learns of its removal from members that it has never known', async () => {
-  const cluster = { memberId: 8n, members: [], removedIds: [1n], commandVersion: 0 };
-  const memberOf = (clusterId: bigint) => ({
+  const cluster = { ...NO_CLUSTER, memberId: 8n, removedIds: [1n] };
+  const memberOf = (clusterId: bigint, isLeaderless = false) => ({
     ...empty(8n, 'b'),
-    cluster: { ...cluster, clusterId, timeline: TIMELINE },
+    cluster: { ...cluster, clusterId, isLeaderless, timeline: TIMELINE },
   });
   assert.equal(await endOf(1, [memberOf(7n)]), 'removed');
   assert.equal(await endOf(1, [memberOf(6n)]), null);
+  assert.equal(await endOf(1, [memberOf(7n, true)]), null, 'they have no leader');
 });
 
 test('a copy of a data directory gives way to the member that runs in the cluster', async () => {
@@ -172,10 +175,11 @@ test('members that a repair has replaced are a second cluster only with a leader
 });
 
 /** The only member of a cluster that was repaired with the data of member `id`. */
-function repaired(id: bigint, url: string): Replica {
+function repaired(id: bigint, url: string, authVersion = 2): Replica {
   const replica = leader(id, url, 8n, { ...TIMELINE, id: 8n, ancestors: [TIMELINE.id] });
   const members = [{ id, name: '', peerURLs: [url], clientURLs: [], isLearner: false }];
-  return { ...replica, cluster: { ...(replica.cluster ?? assert.fail()), members } };
+  const cluster = replica.cluster ?? assert.fail();
+  return { ...replica, cluster: { ...cluster, members, ancestorAuthVersions: [authVersion] } };
 }
 
 test('a member gives way to a repaired cluster, unless that comes from a copy', async () => {
@@ -185,6 +189,14 @@ test('a member gives way to a repaired cluster, unless that comes from a copy', 
   assert.equal(await endOf(1, [repaired(1n, 'c')]), null);
   // The copy has the address of member 2, and its original is member 3.
   assert.equal(await endOf(1, [repaired(3n, 'b'), leader(3n, 'c', 7n)]), null);
+});
+
+test('a member with authentication ignores a repair that was made with older users', async () => {
+  const protectedAt = (version: number) => ({ auth: { view: { isEnabled: true, version } } });
+  assert.equal(await endOf(1, [repaired(2n, 'b', 6)], protectedAt(7)), null);
+  assert.equal(await endOf(1, [repaired(2n, 'b', 7)], protectedAt(7)), 'replaced');
+  assert.equal(await endOf(1, [repaired(2n, 'b', 9)], protectedAt(7)), 'replaced');
+  assert.equal(await endOf(1, [repaired(2n, 'b', 0)]), 'replaced');
 });
 
 test('a survey shows both a member and its repaired copy, so that a leader reports it', async () => {

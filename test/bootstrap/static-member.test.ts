@@ -33,6 +33,8 @@ async function askingOtherCluster(
         memberId: 9n,
         commandVersion: 1,
         timeline: undefined,
+        ancestorAuthVersions: [],
+        isLeaderless: false,
       };
     },
   });

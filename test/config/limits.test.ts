@@ -62,6 +62,8 @@ test('the largest write fits into one message between members, also together wit
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
   };
   assert.ok(encodeArgs('appendEntries', args, 1).length <= MAX_MESSAGE_BYTES);
   const forwarded = { term: 1, originId: 1n, usesReserve: true, proposals: [before, payload] };

@@ -200,6 +200,8 @@ export function likelyRequest(
           round: near(0),
           replicatedIndex: leaderCommit,
           leaderSavedIndex: leaderCommit,
+          prevLogChecksum: 0,
+          logSummary: undefined,
         },
       ];
     }

@@ -54,6 +54,8 @@ test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) 
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
   };
   await member.peerHandler.appendEntries({ term, leaderId: 2n, entries, ...position });
   const before = bufferBytes();

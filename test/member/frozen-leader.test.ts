@@ -65,6 +65,8 @@ for (const [name, request] of Object.entries(REQUESTS)) {
             round: 0,
             replicatedIndex: 0,
             leaderSavedIndex: 0,
+            prevLogChecksum: 0,
+            logSummary: undefined,
             ...position,
           });
           return { term, firstIndex: prevLogIndex + 1, notLeader: false };

@@ -10,6 +10,7 @@ import {
 import type { Member } from '../../src/member/member.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { StorageError } from '../../src/raft/errors.js';
+import { MAX_TERM_HISTORY } from '../../src/raft/messages.js';
 import {
   type AppendEntriesArgs,
   type Configuration,
@@ -61,6 +62,8 @@ function append(
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
   };
 }
 
@@ -203,9 +206,13 @@ const TO_FOLLOWER: Record<string, [Send, RegExp]> = {
     changeCommand({ kind: 'moveVotes', voters: [HONEST] }),
     { voters: VOTERS, learners: [], outgoingVoters: VOTERS },
   ),
-  'an entry that replaces a committed one': [
-    (peer) => peer.ask('appendEntries', append(HOSTILE, 6, [makeEntry(1, 6, NO_OP)])),
-    /is committed/,
+  'a term history above the limit': [
+    (peer) => {
+      const termHistory = Array(MAX_TERM_HISTORY + 1).fill({ index: 1, term: 1, checksum: 1 });
+      const logSummary = { lastIndex: 1, termHistory };
+      return peer.ask('appendEntries', { ...append(HOSTILE, 6), logSummary });
+    },
+    /term history has 65 entries/,
   ],
 };
 
@@ -260,6 +267,8 @@ test('a malformed reply costs its sender the connection, and nothing else', asyn
     needsSnapshot: false,
     isWatched: false,
     hasFollowerCommit: false,
+    hasDiverged: false,
+    commitIndex: 0,
   };
   const responses: PeerMessage['response'][] = [
     { case: 'appendEntriesReply', value },
@@ -287,14 +296,11 @@ test('a member stops if its disk fails during the request of a peer', async (t) 
   assert.deepEqual([response?.case, failures], ['failure', [disk.failure]]);
 });
 
-test('a member stops if the leader that it follows lacks an entry that is committed', async (t) => {
-  const { connect, failures } = await follower(t);
-  const leader = await connect(HOSTILE);
+test('a member rejects a leader that lacks a committed entry, and keeps its own', async (t) => {
+  const { member, connect, failures } = await follower(t);
+  const before = stateOf(member);
   const replaced = append(HOSTILE, 6, [makeEntry(1, 6, NO_OP)]);
-  // In one turn of the event loop, so that the election timeout cannot pass in between.
-  await Promise.all([
-    leader.ask('appendEntries', append(HOSTILE, 6)),
-    leader.ask('appendEntries', replaced),
-  ]);
-  assert.match(String(failures[0]), /everything through 2 is committed/);
+  const response = await (await connect(HOSTILE)).ask('appendEntries', replaced);
+  assert.ok(response?.case === 'appendEntriesReply' && response.value.hasDiverged);
+  assert.deepEqual([stateOf(member), failures], [before, []]);
 });

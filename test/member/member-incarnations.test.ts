@@ -10,6 +10,7 @@ import { Member } from '../../src/member/member.js';
 import { MemberIncarnations } from '../../src/member/membership/member-incarnations.js';
 import { defaultMemberOptions } from '../../src/member/options.js';
 import type { RequestVoteReply } from '../../src/raft/messages.js';
+import { RaftNode } from '../../src/raft/node.js';
 import type { Incarnation } from '../../src/raft/ports.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
@@ -63,7 +64,7 @@ class Model {
     // Numbering and recording an incarnation need no other parts.
     const context = contextWith({ random: { below: () => ++this.#ids } });
     const unused = null as never;
-    return new MemberIncarnations(context, this.directory, unused, unused, unused, unused);
+    return new MemberIncarnations(context, this.directory, unused, unused, unused, unused, unused);
   }
 
   do(step: number): void {
@@ -184,6 +185,22 @@ test('a member that learns of a later incarnation from a peer stops, but can sta
   assert.equal((await home.start()).member.isStopped, false);
 });
 
+test('a published member without a leader stops only for a peer that has one', async (t) => {
+  const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
+  const { incarnations, consensus } = member;
+  RaftNode.inspect(Member.inspect(member).node).becomeFollower(consensus.term, null);
+  const claim = (isPeerLeaderless: boolean) =>
+    incarnations.onIntroduction(
+      2n,
+      PEER,
+      { number: 9, id: 99n },
+      incarnations.timeline,
+      isPeerLeaderless,
+    );
+  assert.deepEqual([claim(true), member.isStopped], [false, false]);
+  assert.deepEqual([claim(false), member.isStopped], [false, true]);
+});
+
 test('a member stops when a copy of its data directory has published a later incarnation', async (t) => {
   const { member, failures, home } = await startLeader(t);
   const incarnation = { number: 2, id: 99n };
@@ -212,6 +229,7 @@ test('a member takes part in consensus when its peers have answered, or cannot b
     ...position,
     preVote: false,
     leadershipTransfer: false,
+    logSummary: undefined,
   };
   void member.peerHandler.requestVote(request).then((reply) => (vote = reply));
   assert.deepEqual([...asked.keys()], [2n, 3n]);

@@ -8,6 +8,7 @@ import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
+import { planRepair } from '../../src/member/membership/lost-majority.js';
 import {
   markFlagAsUsed,
   repairIfDue,
@@ -20,6 +21,7 @@ import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import {
+  MemberStatus,
   RestoreRequest,
   RestoreRequest_Step as Step,
 } from '../../src/rpc/generated/raftkv.status.js';
@@ -27,6 +29,7 @@ import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { readMemberMarker } from '../../src/storage/member-store.js';
 import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
+import { contextWith } from './context.js';
 
 const OLD = 0xccn;
 const NEW = 0xddn;
@@ -131,6 +134,29 @@ test('a repair applies the whole log, and begins a child timeline with one membe
     await repair(disk, 'command', 0xeen);
     assert.deepEqual((await stateOf(disk)).timeline, [0xeen, 0xeen, NEW, PARENT]);
   });
+});
+
+test('a repair prefers the log with the later term to a longer one', async () => {
+  const members = [1n, 2n, 3n, 4n, 5n].map(record);
+  const refusalBeside = async (lastLogTerm: number, lastLogIndex: number) => {
+    const consensus = {
+      configuration: { voters: members.map(({ id }) => id), learners: [] },
+      log: { lastTerm: 5, lastIndex: 20 },
+      hasActiveLeader: () => false,
+    };
+    const kv = () => ({ members: () => members, member: () => undefined });
+    const status = MemberStatus.decode(MemberStatus.encode({ lastLogTerm, lastLogIndex }));
+    const plan = await planRepair(contextWith({ consensus, kv } as object), {
+      ownRepairs: 0,
+      announcedRepairs: new Map(),
+      ask: async (peer) => (peer === 2n ? status : undefined),
+    });
+    return plan.refusal;
+  };
+  assert.match(await refusalBeside(6, 10), /^2 has later data/);
+  assert.match(await refusalBeside(5, 21), /^2 has later data/);
+  assert.equal(await refusalBeside(4, 30), '');
+  assert.equal(await refusalBeside(5, 20), '');
 });
 
 test('a repair ends any change of the members that the log ends with', async () => {

@@ -111,6 +111,8 @@ export const agreeingPeers = peers({
     needsSnapshot: false,
     isWatched: false,
     hasFollowerCommit: false,
+    hasDiverged: false,
+    commitIndex: 0,
   }),
 });
 
@@ -130,6 +132,8 @@ export const heartbeat: AppendEntriesArgs = {
   round: 0,
   replicatedIndex: 0,
   leaderSavedIndex: 0,
+  prevLogChecksum: 0,
+  logSummary: undefined,
 };
 
 export interface Started {
@@ -230,6 +234,8 @@ export async function lead(
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
   });
   await until('it is applied', () => member.consensus.lastApplied >= index);
 }

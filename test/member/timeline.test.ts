@@ -58,6 +58,8 @@ test('the first id that is committed counts, not one that is only in the log', a
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
   });
   await first.member.stop();
 

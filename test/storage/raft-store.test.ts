@@ -3,6 +3,7 @@ import { readdirSync } from 'node:fs';
 import { test, type TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { CorruptRecordError, StorageError } from '../../src/raft/errors.js';
+import type { SnapshotMarker } from '../../src/raft/messages.js';
 import type { Loaded } from '../../src/raft/ports.js';
 import type { BatchOperation, Disk } from '../../src/storage/disk.js';
 import { DamageError } from '../../src/storage/errors.js';
@@ -206,6 +207,24 @@ async function replacingStore(disk: Disk): Promise<RaftStoreOnDisk> {
 const MEMBER = { id: 1n, name: 'n1', peerURLs: ['http://n1'], clientURLs: [], isLearner: false };
 
 const databasesIn = (disk: Disk) => readdirSync(disk.path).filter((name) => /^raft/.test(name));
+
+test('keeps the term history through compactions, installations and restarts', async (t) => {
+  const disk = await temporaryDisk(t);
+  let store = await replacingStore(disk);
+  const changes = [
+    (changed: SnapshotMarker) => store.compact(changed),
+    (changed: SnapshotMarker) => store.install(changed, true),
+    (changed: SnapshotMarker) => store.install(changed, false),
+  ];
+  for (const [place, change] of changes.entries()) {
+    const termHistory = [{ index: 1, term: 1, checksum: -place - 1 }];
+    await change({ ...marker(8 + place, 1), termHistory });
+    await store.close();
+    store = await RaftStoreOnDisk.open(disk);
+    assert.deepEqual((await store.load()).snapshot.termHistory, termHistory);
+  }
+  await store.close();
+});
 
 test('a compaction moves the rest of the log to a new database, and deletes no key', async (t) => {
   const disk = await temporaryDisk(t);

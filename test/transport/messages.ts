@@ -1,6 +1,7 @@
 import fc from 'fast-check';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { LogEntry } from '../../src/raft/messages.js';
+import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 
 /** Records as a decoder makes them. */
@@ -30,6 +31,8 @@ export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = re
   round: uint53,
   replicatedIndex: uint53,
   leaderSavedIndex: uint53,
+  prevLogChecksum: fc.integer(),
+  logSummary: fc.constant({ lastIndex: 9, termHistory: [{ index: 2, term: 1, checksum: -5 }] }),
   payloads: fc.array(content, { maxLength: 5 }),
   terms: fc.array(fc.integer({ min: 1, max: 1_000_000 }), { minLength: 7, maxLength: 7 }),
 }).map(({ payloads, terms, ...rest }) => {
@@ -56,6 +59,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       lastLogTerm: 6,
       preVote: true,
       leadershipTransfer: false,
+      logSummary: undefined,
     },
     appendEntries: {
       term: 7,
@@ -67,6 +71,8 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       round: 9,
       replicatedIndex: 40,
       leaderSavedIndex: 43,
+      prevLogChecksum: 0,
+      logSummary: undefined,
     },
     installSnapshot: {
       term: 7,
@@ -75,6 +81,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
         index: 30,
         term: 5,
         configuration: { voters: [1n, 2n, 2n ** 64n - 1n], learners: [] },
+        termHistory: [{ index: 29, term: 5, checksum: -7 }],
       },
       transferId: 3,
       offset: 1 << 20,
@@ -94,6 +101,9 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
   };
 }
 
+/** A description whose fields are all unset. */
+export const NO_CLUSTER = ClusterDescription.decode(Buffer.alloc(0));
+
 /** Who gives the sample replies. */
 export const PEER = 0xfd42_2379_fda5_0e48n;
 
@@ -107,6 +117,8 @@ export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {
     needsSnapshot: true,
     isWatched: true,
     hasFollowerCommit: true,
+    hasDiverged: false,
+    commitIndex: 0,
   },
   installSnapshot: { term: 7, nextOffset: 2 ** 52, installed: true },
   timeoutNow: { term: 8 },

@@ -47,6 +47,8 @@ async function listen(t: TestContext, secret: PeerSecret | null, tls: PortTls | 
       memberId: PEER,
       commandVersion: 1,
       timeline: undefined,
+      ancestorAuthVersions: [],
+      isLeaderless: false,
     }),
   });
   return { url, handler: member.handler, reasons: () => member.reasons };

@@ -395,11 +395,12 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
   );
 }
 
-/** Includes RESTORED, which a request for all alarms omits. */
+/** Includes the alarms that only raftkv has, which a request for all alarms omits. */
 async function listAlarms(client: Client): Promise<AlarmResponse> {
-  const usual = await client.call(MaintenanceService.Alarm, {});
-  const restored = await client.call(MaintenanceService.Alarm, { alarm: AlarmType.RESTORED });
-  return { ...usual, alarms: [...usual.alarms, ...restored.alarms] };
+  const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });
+  const usual = await list(AlarmType.NONE);
+  const others = await Promise.all([AlarmType.RESTORED, AlarmType.DIVERGED].map(list));
+  return { ...usual, alarms: [usual, ...others].flatMap(({ alarms }) => alarms) };
 }
 
 const maintenanceCommands: readonly Command[] = [
@@ -408,7 +409,8 @@ const maintenanceCommands: readonly Command[] = [
     description:
       'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
       'the data of a member differs from the other members. ' +
-      'RESTORED: the cluster has lost its data, and has returned from a backup.',
+      'RESTORED: the cluster has lost its data, and has returned from a backup. ' +
+      'DIVERGED: a member has acknowledged writes that the cluster has lost.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     async run({ globals }) {
       const response = await withClient(globals, listAlarms);

@@ -78,7 +78,7 @@ export const status = defineCommand({
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. ' +
     'Exit code 6 when the cluster is degraded, its backups fail, one is being restored or it has ' +
-    'the alarm RESTORED, 5 when it cannot commit or has another alarm.',
+    'the alarm RESTORED or DIVERGED, 5 when it cannot commit or has another alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const report = await viewCluster(globals);

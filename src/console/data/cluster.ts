@@ -57,6 +57,12 @@ export const automaticRestore = computed(() => {
   return serving?.status?.automaticRestore ?? '';
 });
 
+/** The alarms that do not stop writes. The list of all alarms omits them. */
+export const dataLossAlarms = computed((): Alarm[] => [
+  ...(automaticRestore.value ? [{ type: 'RESTORED', memberId: '0' }] : []),
+  ...(ownStatus.value?.divergedIds ?? []).map((memberId) => ({ type: 'DIVERGED', memberId })),
+]);
+
 /** Null if no member has `--backup-dir`. */
 export const backups = computed(() =>
   summarizeBackups(
@@ -117,8 +123,9 @@ export const resilience = computed<{
   if (known.alarms.length > 0) {
     return { health: 'bad', title: 'Alarm', text: 'The cluster rejects writes.' };
   }
-  if (automaticRestore.value !== '') {
-    return { health: 'warning', title: 'Restored', text: 'The cluster works, but has lost data.' };
+  if (dataLossAlarms.value.length > 0) {
+    const title = automaticRestore.value ? 'Restored' : 'Diverged';
+    return { health: 'warning', title, text: 'The cluster works, but has lost data.' };
   }
   if (voters.length === 1) {
     return {
@@ -191,6 +198,7 @@ type RawStatus = Raw & {
   readonly leader_changes?: readonly Raw[];
   readonly backups?: Raw;
   readonly automatic_restore?: Raw;
+  readonly diverged_ids?: readonly string[];
 };
 
 function statusOf(raw: RawStatus) {
@@ -210,6 +218,7 @@ function statusOf(raw: RawStatus) {
     keys: numberIn('keys'),
     compactRevision: numberIn('compact_revision'),
     secondClusterUrl: raw['second_cluster_url'] ?? '',
+    divergedIds: raw.diverged_ids ?? [],
     automaticRestore:
       raw.automatic_restore &&
       describeRestore({

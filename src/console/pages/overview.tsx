@@ -8,6 +8,7 @@ import {
   backups,
   cluster,
   composition,
+  dataLossAlarms,
   hasMajority,
   hexId,
   leader,
@@ -30,9 +31,6 @@ type Action =
   | { readonly kind: 'disarm'; readonly alarm: Alarm }
   | { readonly kind: 'backup' };
 
-/** The list of alarms omits this one. */
-const RESTORED: Alarm = { type: 'RESTORED', memberId: '0' };
-
 export function OverviewPage() {
   const [action, setAction] = useState<Action | null>(null);
   useEffect(() => {
@@ -49,7 +47,7 @@ export function OverviewPage() {
         <h1>{state.title}</h1>
         <p>{state.text}</p>
       </section>
-      {[...known.alarms, ...(automaticRestore.value ? [RESTORED] : [])].map((alarm) => (
+      {[...known.alarms, ...dataLossAlarms.value].map((alarm) => (
         <AlarmNotice
           key={`${alarm.type} ${alarm.memberId}`}
           alarm={alarm}
@@ -111,6 +109,9 @@ const REMEDIES: Readonly<Record<string, string>> = {
   CORRUPT:
     'The data of this member differ from the others. Replace the member, then disarm the alarm.',
   RESTORED: 'Check the keys and users, then disarm the alarm. It ends by itself after a day.',
+  DIVERGED:
+    'This member has acknowledged writes that the cluster has lost. ' +
+    'See "Logs that have diverged" in the runbooks.',
 };
 
 function AlarmNotice({
@@ -125,7 +126,7 @@ function AlarmNotice({
       <h2>
         Alarm {alarm.type} {alarm.memberId !== '0' && `of ${nameOf(alarm.memberId)}`}
       </h2>
-      {alarm === RESTORED && <p>{automaticRestore.value}</p>}
+      {alarm.type === 'RESTORED' && <p>{automaticRestore.value}</p>}
       <p>{hasMajority.value ? REMEDIES[alarm.type] : 'Restore the majority first.'}</p>
       {!isReadOnly && hasMajority.value && <button onClick={onDisarm}>Disarm</button>}
     </section>

@@ -66,6 +66,11 @@ export class AuthStore {
     return this.#settings.revision;
   }
 
+  /** Like `revision`, but it also increases when authentication is enabled. */
+  get version(): number {
+    return 2 * this.revision + (this.isEnabled ? 1 : 0);
+  }
+
   /** The size of the changes since takeWrites(). */
   get pendingBytes(): number {
     return this.#changed.size * WRITE_BYTES;
@@ -181,6 +186,7 @@ export type AuthView = Pick<
   AuthStore,
   | 'isEnabled'
   | 'revision'
+  | 'version'
   | 'user'
   | 'role'
   | 'userNames'

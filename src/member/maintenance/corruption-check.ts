@@ -1,6 +1,6 @@
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
-import { CommandKind } from '../../kv/commands.js';
+import { CommandKind, DIVERGED_ALARM_VERSION } from '../../kv/commands.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
@@ -9,6 +9,7 @@ import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.
 import type { Propose } from '../api.js';
 import type { MemberContext } from '../context.js';
 import { InconsistentError } from '../errors.js';
+import { ALARM_NAMES } from '../status/problems.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */
 const RETRY_MS = 200;
@@ -31,6 +32,8 @@ export class CorruptionChecker {
   /** The latest compact revision at which all members had the same hash. */
   #equalThrough = 0;
   #isAnswering = false;
+  /** The members for which an alarm is proposed, and not applied yet. */
+  readonly #pendingAlarms = new Set<MemberId>();
 
   constructor(
     private readonly context: MemberContext,
@@ -89,6 +92,13 @@ export class CorruptionChecker {
     }
   }
 
+  /** On a leader that a majority still follows: raises the alarm DIVERGED for `peer`. */
+  reportDiverged(peer: MemberId): void {
+    const { consensus, kv } = this.context;
+    if (!consensus.knowsRecentCommits() || kv().commandVersion < DIVERGED_ALARM_VERSION) return;
+    this.#raiseAlarm(AlarmType.diverged, peer);
+  }
+
   /** Hashes one revision at a time for peers: each hash reads the complete key space. */
   async answer({ revision }: HashRequest): Promise<HashResponse> {
     if (this.#isAnswering) return { hash: undefined };
@@ -111,7 +121,7 @@ export class CorruptionChecker {
       .then(({ own, peers }) => {
         const clusterSize = members().length;
         const corrupt = membersThatDiffer([{ memberId, hash: own }, ...peers], clusterSize);
-        for (const id of corrupt) this.#raiseAlarm(id);
+        for (const id of corrupt) this.#raiseAlarm(AlarmType.corrupt, id);
         if (corrupt.length > 0) return;
         logger.debug({ revision, peers: peers.length }, 'finished peer corruption check');
         if (peers.length === clusterSize - 1) this.#equalThrough = own.compactRevision;
@@ -149,18 +159,19 @@ export class CorruptionChecker {
     return { own, peers: answers.filter((answer) => answer !== null) };
   }
 
-  #raiseAlarm(memberId: MemberId): void {
+  #raiseAlarm(type: AlarmType, memberId: MemberId): void {
     const { kv, logger } = this.context;
-    if (kv().alarms.find(AlarmType.corrupt, memberId)) return;
-    logger.error({ differing: formatId(memberId) }, 'found data inconsistency between members');
-    const command = encodeAlarmCommand(
-      { action: AlarmAction.activate, memberId, type: AlarmType.corrupt },
-      false,
+    if (kv().alarms.find(type, memberId) || this.#pendingAlarms.has(memberId)) return;
+    const alarm = ALARM_NAMES[type];
+    logger.error(
+      { differing: formatId(memberId), alarm },
+      'found data inconsistency between members',
     );
+    const command = encodeAlarmCommand({ action: AlarmAction.activate, memberId, type }, false);
+    this.#pendingAlarms.add(memberId);
     this.propose(CommandKind.alarm, command, { caller: TRUSTED }, (error) => {
-      if (error) {
-        logger.warn({ err: error }, 'the alarm CORRUPT could not be raised, trying again later');
-      }
+      this.#pendingAlarms.delete(memberId);
+      if (error) logger.warn({ err: error, alarm }, 'failed to raise an alarm, trying again later');
     });
   }
 }

@@ -35,11 +35,13 @@ export class MemberIncarnations implements IncarnationCheck {
     private readonly context: MemberContext,
     /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
     private readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'saveIncarnations'>,
-    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt'>,
+    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt' | 'onDivergedPeer'>,
     private readonly knownMembers: KnownMembers,
     private readonly memberTimeline: MemberTimeline,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
+    /** Called when a peer knows a later incarnation of this member than the cluster does. */
+    private readonly onRejectedByPeer: (peer: bigint) => void,
   ) {
     const { random } = context;
     this.own = { number: store.incarnations.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
@@ -47,6 +49,10 @@ export class MemberIncarnations implements IncarnationCheck {
 
   get timeline(): Timeline {
     return this.memberTimeline.own;
+  }
+
+  get isLeaderless(): boolean {
+    return !this.context.consensus.hasActiveLeader();
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
@@ -124,6 +130,7 @@ export class MemberIncarnations implements IncarnationCheck {
     incarnation: Incarnation,
     knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
+    isPeerLeaderless = false,
   ): boolean {
     const { consensus, logger } = this.context;
     const refuse = (message: string): boolean => {
@@ -135,23 +142,28 @@ export class MemberIncarnations implements IncarnationCheck {
       return refuse('refused a member of another timeline');
     }
     if (isSuperseded(this.own, knownIncarnation)) {
-      this.#onLaterIncarnationClaimed(timeline);
+      if (canBelieve(this.timeline, timeline)) {
+        this.#onLaterIncarnationClaimed(peer, isPeerLeaderless);
+      }
       return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestOf(peer))) {
+      // If the peer keeps a leader, its cluster goes on without entries that this member has.
+      if (!isPeerLeaderless) this.node.onDivergedPeer(peer);
       return refuse('refused a member, because a later incarnation of it is known');
     }
     return true;
   }
 
   /**
-   * Stops the member, but records nothing. If the cluster has accepted this incarnation and works,
-   * the log will show whether the peer is right. The peer repeats its claim with each connection.
+   * Stops the member, but records nothing. If the cluster has accepted this incarnation, the member
+   * stops only when the peer has a leader and it has none itself. Otherwise a single peer could
+   * stop a working majority during an election. The peer repeats its claim with each connection.
    */
-  #onLaterIncarnationClaimed(peer: Timeline): void {
-    const { clock, heartbeatIntervalMs, consensus } = this.context;
-    if (this.isPublished && consensus.hasActiveLeader()) return;
-    if (!canBelieve(this.timeline, peer)) return;
+  #onLaterIncarnationClaimed(peer: bigint, isPeerLeaderless: boolean): void {
+    const { clock, heartbeatIntervalMs } = this.context;
+    if (this.isPublished) this.onRejectedByPeer(peer);
+    if (this.isPublished && (isPeerLeaderless || !this.isLeaderless)) return;
     this.node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
     void clock

@@ -159,8 +159,12 @@ async function beginTimeline(
   const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
 
   const revision = raisedRevision(kv.revision, wallClock(), logger);
-  const timelineAncestors = [...kv.timeline.restores, kv.timeline.id, ...kv.timeline.ancestors]
-    .filter((id) => id !== 0n && id !== timelineId)
+  const { restores, id: parentId, ancestors, ancestorAuthVersions } = kv.timeline;
+  const replaced = [
+    ...[...restores, parentId].map((id) => ({ id, authVersion: kv.auth.version })),
+    ...ancestors.map((id, place) => ({ id, authVersion: ancestorAuthVersions[place] ?? 0 })),
+  ]
+    .filter(({ id }) => id !== 0n && id !== timelineId)
     .slice(0, MAX_ANCESTORS);
   const members = kv.members().map((member) => ({ ...member, isLearner: false }));
   const records = members.map((member): KvWrite => {
@@ -172,7 +176,12 @@ async function beginTimeline(
     .list()
     .filter((alarm) => alarm.memberId !== memberId)
     .map((alarm): KvWrite => ({ table: 'alarm', key: encodeAlarmKey(alarm), value: null }));
-  const timeline = { timelineId, timelineAncestors, timelineRestores: [] };
+  const timeline = {
+    timelineId,
+    timelineAncestors: replaced.map(({ id }) => id),
+    ancestorAuthVersions: replaced.map(({ authVersion }) => authVersion),
+    timelineRestores: [],
+  };
   const changes = { revision, compactRevision: revision, ...timeline };
   await keySpace.withStore(async (store) =>
     store.write([...records, ...alarms, stateWrite({ ...(await loadState(store)), ...changes })]),

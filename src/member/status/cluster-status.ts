@@ -1,3 +1,4 @@
+import { AlarmType } from '../../kv/alarms.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import { memberIdsOf } from '../../raft/messages.js';
@@ -154,6 +155,9 @@ export class StatusReporter {
       backups: this.describeBackups?.(),
       restoreId: kv().restoreId ?? 0n,
       automaticRestore: kv().alarms.automaticRestore,
+      divergedIds: kv()
+        .alarms.list(AlarmType.diverged)
+        .map(({ memberId }) => memberId),
       voters: consensus.configuration.voters,
       outgoingVoters: consensus.configuration.outgoingVoters ?? [],
       health: undefined,

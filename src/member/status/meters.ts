@@ -1,3 +1,4 @@
+import { AlarmType } from '../../kv/alarms.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
@@ -79,7 +80,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     disk: maintenance.disk,
     /** Of keys and leases. */
     memory: maintenance.memory,
-    alarms: maintenance.alarms(),
+    alarms: [...maintenance.alarms(), ...maintenance.alarms(AlarmType.diverged)],
     automaticRestore: maintenance.automaticRestore,
     maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,

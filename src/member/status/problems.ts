@@ -9,6 +9,7 @@ export const ALARM_NAMES: Readonly<Record<AlarmType, string>> = {
   [AlarmType.noSpace]: 'NOSPACE',
   [AlarmType.corrupt]: 'CORRUPT',
   [AlarmType.restored]: 'RESTORED',
+  [AlarmType.diverged]: 'DIVERGED',
 };
 
 /** What a member reports in its status: the alarms, and a disk or memory that is almost full. */

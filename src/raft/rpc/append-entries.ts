@@ -1,5 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { quorumReached } from '../configuration.js';
+import { findDivergence, findDivergentEntry, rejectsLeader } from '../divergence.js';
 import { announceableIndex, committedWithLeader } from '../follower-commit.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
@@ -108,6 +109,8 @@ function send(
     leaderId: raft.id,
     prevLogIndex,
     prevLogTerm,
+    prevLogChecksum: raft.log.checksumAt(prevLogIndex),
+    logSummary: progress.isLogCompared ? undefined : raft.log.summary(),
     entries,
     leaderCommit: raft.commitIndex,
     round: raft.readRounds.current,
@@ -128,8 +131,10 @@ async function appendEntriesTo(
   const { matchIndex: acknowledged } = progress;
   const reply = await raft.ports.transport.appendEntries(peer, args);
   if (raft.stopped) return;
-  if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
   if (args.entries.length > 0) progress.inflight--;
+  // Such a peer counts as one that does not reply.
+  if (reply?.hasDiverged) return raft.ports.onRejectedByPeer?.(peer);
+  if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
   if (reply) onAppendEntriesReply(raft, peer, args, reply, acknowledged);
   else onAppendEntriesLost(raft, peer, progress, args);
 }
@@ -153,7 +158,17 @@ function onAppendEntriesReply(
   if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return;
   const progress = raft.progress.get(peer);
   if (!progress) return;
+  if (reply.commitIndex > raft.log.lastIndex) {
+    // The next leader either has these entries, or its term history shows the divergence.
+    raft.ports.logger.error(
+      { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
+      'stepping down, this leader has lost entries that a peer has committed',
+    );
+    raft.becomeFollower(raft.currentTerm, null);
+    return;
+  }
 
+  if (args.logSummary) progress.isLogCompared = true;
   progress.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {
@@ -282,6 +297,7 @@ function onAppendEntriesLost(
   progress: Progress,
   args: AppendEntriesArgs,
 ): void {
+  progress.isLogCompared = false;
   if (args.entries.length > 0) progress.lostAt = raft.ports.clock.now();
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
@@ -317,6 +333,10 @@ export async function answerAppendEntries(
   while (args.entries.length > 0 && raft.isApplyingTooSlowly && !raft.stopped) {
     await raft.applied.wait();
   }
+  if (raft.guard(() => hasDivergedFrom(raft, args)) !== false) {
+    await raft.disk.untilHardStateSaved();
+    return { ...rejection(raft, 0, 0), hasDiverged: true };
+  }
   checkLeader(raft, args.term, args.leaderId);
   if (wouldAppend(raft, args)) checkNewEntries(raft, args);
   const decision = raft.guard(() => handleAppendEntries(raft, args));
@@ -324,6 +344,13 @@ export async function answerAppendEntries(
   await decision.saved;
   // In a later term the acknowledged entries may have been replaced.
   return raft.stopped || raft.currentTerm !== decision.reply.term ? null : decision.reply;
+}
+
+/** The log of a leader of an earlier term may lack committed entries, so it is not compared. */
+function hasDivergedFrom(raft: Raft, args: AppendEntriesArgs): boolean {
+  if (args.term < raft.currentTerm) return false;
+  const inHistory = args.logSummary ? findDivergence(raft, args.logSummary) : null;
+  return rejectsLeader(raft, args, inHistory ?? findDivergentEntry(raft, args));
 }
 
 /** Whether handleAppendEntries would accept the entries. */
@@ -378,6 +405,8 @@ export function handleAppendEntries(
       needsSnapshot: neededSnapshot !== null,
       isWatched: raft.ports.stateMachine.isWatched,
       hasFollowerCommit: true,
+      hasDiverged: false,
+      commitIndex: raft.commitIndex,
     },
     saved: raft.disk.untilSaved(matching),
   };
@@ -411,6 +440,8 @@ function rejection(
     needsSnapshot,
     isWatched: false,
     hasFollowerCommit: false,
+    hasDiverged: false,
+    commitIndex: raft.commitIndex,
   };
 }
 
@@ -423,7 +454,7 @@ function findMismatch(
   args: AppendEntriesArgs,
 ): { readonly index: LogIndex; readonly term: number } | null {
   const { log } = raft;
-  // committed, so it is the same on all members.
+  // It is committed, and hasDivergedFrom has found no difference.
   if (args.prevLogIndex <= log.marker.index) return null;
   if (log.termAt(args.prevLogIndex) === args.prevLogTerm) return null;
   const index = log.lastIndexWithTermAtMost(args.prevLogIndex, args.prevLogTerm);

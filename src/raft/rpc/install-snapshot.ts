@@ -1,4 +1,5 @@
 import { formatId } from '../../lib/ids.js';
+import { findDivergence, rejectsLeader } from '../divergence.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
 import { IncomingTransfer } from '../incoming-snapshot.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
@@ -93,6 +94,7 @@ async function sendChunks(
   term: number,
 ): Promise<boolean> {
   const transferId = raft.ports.random.below(2 ** 32);
+  const { termHistory } = raft.log.summary(snapshot.marker.index);
   let offset = 0;
   let data = await snapshot.nextChunk();
   let following = await snapshot.nextChunk();
@@ -101,7 +103,7 @@ async function sendChunks(
     const args: InstallSnapshotArgs = {
       term,
       leaderId: raft.id,
-      snapshot: snapshot.marker,
+      snapshot: { ...snapshot.marker, termHistory },
       transferId,
       offset,
       data,
@@ -176,6 +178,8 @@ function handleInstallSnapshot(
   if (args.term < raft.currentTerm) {
     return { term: raft.currentTerm, nextOffset: 0, installed: false };
   }
+  const { index: lastIndex, termHistory = [] } = args.snapshot;
+  if (rejectsLeader(raft, args, findDivergence(raft, { lastIndex, termHistory }))) return 'ignore';
   raft.followLeader(args.term, args.leaderId);
   if (raft.hasStateThrough(args.snapshot.index)) {
     return { term: raft.currentTerm, nextOffset: 0, installed: true };

@@ -1,4 +1,6 @@
+import { formatId } from '../../lib/ids.js';
 import { hasQuorum } from '../configuration.js';
+import { findDivergence } from '../divergence.js';
 import type { MemberId, RequestVoteArgs, RequestVoteReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 
@@ -47,6 +49,7 @@ function askForVotes(
     lastLogTerm: lastTerm,
     preVote,
     leadershipTransfer,
+    logSummary: raft.log.summary(),
   };
   for (const peer of raft.peers) raft.spawn(() => requestVoteFrom(raft, peer, args));
 }
@@ -138,9 +141,14 @@ function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply 
  * A candidate must have all committed entries (§5.4.1). A member that is installing a snapshot
  * grants no votes.
  */
-function isElectable(
-  raft: Raft,
-  { lastLogTerm: term, lastLogIndex: index }: RequestVoteArgs,
-): boolean {
-  return raft.pendingInstall === null && raft.log.isUpToDate(term, index);
+function isElectable(raft: Raft, args: RequestVoteArgs): boolean {
+  const { lastLogTerm, lastLogIndex, logSummary, candidateId } = args;
+  if (raft.pendingInstall !== null || !raft.log.isUpToDate(lastLogTerm, lastLogIndex)) return false;
+  const index = logSummary ? findDivergence(raft, logSummary) : null;
+  if (index === null) return true;
+  raft.ports.logger.warn(
+    { candidateId: formatId(candidateId), index },
+    'refusing to vote for a candidate whose log has diverged from the log of this member',
+  );
+  return false;
 }

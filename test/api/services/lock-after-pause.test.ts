@@ -26,6 +26,8 @@ test('a leader that was paused does not hand over a lock before a majority confi
         needsSnapshot: false,
         isWatched: false,
         hasFollowerCommit: false,
+        hasDiverged: false,
+        commitIndex: 0,
       };
       if (late === null) return Promise.resolve(reply);
       hasSentEntries ||= entries.length > 0;

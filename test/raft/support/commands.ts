@@ -218,6 +218,18 @@ const machines: { readonly [name: string]: Command } = {
   wipe({ cluster, words }) {
     for (const member of membersOf(cluster, words)) member.wipe();
   },
+  'snapshot-disk'({ cluster, words }) {
+    for (const member of membersOf(cluster, words)) member.takeDiskSnapshot();
+  },
+  async 'roll-back'({ cluster, words }) {
+    const members = membersOf(cluster, words);
+    for (const member of members) if (member.node) cluster.crash(member);
+    for (const member of members) member.rollBackDisk();
+    for (const member of members) await cluster.start(member);
+  },
+  rewind({ cluster, words: [name = '', index = ''] }) {
+    cluster.member(name).rewind(Number(index));
+  },
   /** Removes the last log entries from the disk of a stopped member. */
   'lose-entries'({ cluster, words }) {
     const [name = '', count = '1'] = words;

@@ -29,6 +29,7 @@ export class Member implements Endpoint {
   onForwardedRequest: NonNullable<RaftPorts['onForwardedRequest']> = async () => undefined;
   #store: MemoryStore | null = null;
   #drawn = 0;
+  #diskSnapshot: (() => void) | null = null;
 
   constructor(
     readonly id: MemberId,
@@ -100,6 +101,33 @@ export class Member implements Endpoint {
     this.disk.entries = [];
     this.disk.hardState = { currentTerm: 0, votedFor: null };
     this.volume.durable = { index: 0, term: 0, commands: [] };
+  }
+
+  takeDiskSnapshot(): void {
+    const { snapshot, entries, hardState } = this.disk;
+    const { durable } = this.volume;
+    this.#diskSnapshot = () => {
+      Object.assign(this.disk, { snapshot, entries, hardState });
+      this.volume.durable = durable;
+    };
+  }
+
+  rollBackDisk(): void {
+    if (this.node || !this.#diskSnapshot) throw new Error(`${this.name} runs, or has no snapshot`);
+    this.#diskSnapshot();
+  }
+
+  /** A running leader forgets the entries after `index`, as if its memory was rolled back too. */
+  rewind(index: number): void {
+    const raft = RaftNode.inspect(this.up);
+    raft.commitIndex = raft.lastApplied = index;
+    raft.truncateFrom(index + 1);
+    const payloads = raft.log.between(1, index).map(({ payload }) => payload.toString());
+    this.machine!.state = { index, term: raft.log.lastTerm, commands: payloads.filter(Boolean) };
+    for (const progress of raft.progress.values()) {
+      progress.matchIndex = index;
+      progress.nextIndex = index + 1;
+    }
   }
 
   /** Removes the last `count` entries from its disk. */

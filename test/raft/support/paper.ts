@@ -34,6 +34,7 @@ export function vote(args: Partial<RequestVoteArgs>): RequestVoteArgs {
     lastLogTerm: 0,
     preVote: false,
     leadershipTransfer: false,
+    logSummary: undefined,
     ...args,
   };
 }
@@ -53,6 +54,8 @@ export function append(
     round: 0,
     replicatedIndex: 0,
     leaderSavedIndex: 0,
+    prevLogChecksum: 0,
+    logSummary: undefined,
     ...args,
     entries,
   };

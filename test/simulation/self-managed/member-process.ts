@@ -71,7 +71,8 @@ export class MemberProcess extends Machine {
     if (from.cluster !== this.cluster) return false;
     const isConnected = this.#connections.get(from) === `${this.boot} ${from.boot}`;
     if (this.member.removedIds.has(from.id)) {
-      if (isConnected || from.#hasAddressOf(this)) this.#tell(from, 'onRemoved');
+      const isTold = from.#hasAddressOf(this) && !this.member.incarnations.isLeaderless;
+      if (isConnected || isTold) this.#tell(from, 'onRemoved');
       return false;
     }
     if (isConnected) return true;

@@ -1,5 +1,4 @@
 import type { Restorer } from '../../../src/backup/restore/offers.js';
-import { awaitReplacement } from '../../../src/bootstrap/damaged-replica.js';
 import type { Policy } from '../../../src/bootstrap/decision.js';
 import {
   JoiningMember,
@@ -12,11 +11,13 @@ import {
   checkOnlyVoter,
   describeMember,
   runRediscovery,
+  unconfirmedPeers,
 } from '../../../src/bootstrap/rediscovery.js';
 import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
 import { runSecondClusterCheck } from '../../../src/bootstrap/second-cluster.js';
 import { StaticMember } from '../../../src/bootstrap/static-member.js';
 import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
+import { awaitReplacement, isSupersededError } from '../../../src/bootstrap/unusable-data.js';
 import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
 import { raisedRevision } from '../../../src/kv/raise-revision.js';
 import type { Clock } from '../../../src/lib/clock.js';
@@ -235,8 +236,9 @@ export class Replica extends Machine {
     if (isKept) await recordSeenCluster({ writeFile }, clusterId);
   }
 
-  async #startMember({ onFailure, signal, repair, formerPeerUrls }: MemberStart) {
+  async #startMember({ onFailure, signal, repair, formerPeerUrls, refusal }: MemberStart) {
     const { scheduler, profile, network, addresses, options } = this.world;
+    if (refusal) throw await this.#replace(refusal, signal);
     await this.#repairIfDue(repair);
     const identity = await this.#identity(formerPeerUrls, signal);
     const process = this.#processOf(identity);
@@ -261,6 +263,7 @@ export class Replica extends Machine {
       beforeStart: async (starting) => {
         const describe = (url: string) => addresses.describe(process, url);
         if (profile.isStatic) checks = new StaticMember(starting, describe, clock);
+        else process.found = unconfirmedPeers(starting, [this.url]);
         options.mutate?.(starting);
         this.world.clusters.observe(process, starting);
         network.identify(process.id, process, starting.incarnations);
@@ -268,8 +271,8 @@ export class Replica extends Machine {
       },
     }).catch(async (error: unknown) => {
       this.#endMember('kill');
-      const isReplaced = process.isDamaged && isDamage(error) && !profile.isStatic;
-      throw isReplaced ? await this.#replace(error, signal) : error;
+      const isUnusable = (process.isDamaged && isDamage(error)) || isSupersededError(error);
+      throw isUnusable && !profile.isStatic ? await this.#replace(error, signal) : error;
     });
     process.member = member;
     network.attach(process.id, process, member.peerHandler);

@@ -1,0 +1,58 @@
+import type { Clock } from '../lib/clock.js';
+import { MemberError } from '../member/errors.js';
+import { type Discovery, hasCluster, type MemberAnswer, survey } from './survey.js';
+
+const PAUSE_MS = 500;
+
+export interface UnusableDataParts {
+  /** The id of its member. Null if that cannot be read either. */
+  readonly memberId: bigint | null;
+  readonly name: string;
+  readonly voters: number;
+  readonly clock: Clock;
+  readonly discovery: Discovery;
+  readonly onWait: (reason: string) => void;
+  readonly signal: AbortSignal | undefined;
+}
+
+/** Whether a member has stopped because the cluster knows a later incarnation of it. */
+export function isSupersededError(thrown: unknown): thrown is MemberError {
+  if (!(thrown instanceof MemberError)) return false;
+  return thrown.code === 'MEMBER_DATA_COPIED' || thrown.code === 'MEMBER_DATA_LOST';
+}
+
+/**
+ * For a replica whose data are damaged or superseded. Waits until its own discovery shows that its
+ * cluster has a leader without it. Until then the files may be the last copy of some entries, so
+ * they stay. The replica does not answer meanwhile, so no other one takes it for empty and
+ * bootstraps a cluster.
+ *
+ * @returns the error with which ReplicaLife sets the data aside and joins again. Or `error` itself,
+ *   if the data are damaged and the replica is the only one
+ */
+export async function awaitReplacement(error: Error, parts: UnusableDataParts): Promise<Error> {
+  const { memberId, name, voters, clock, discovery, onWait, signal } = parts;
+  const isDamaged = !isSupersededError(error);
+  // The id is among the removed ones also after a repair.
+  const isOwnCluster = ({ leaderId, cluster: { members, removedIds } }: MemberAnswer): boolean =>
+    memberId === null
+      ? members.some((member) => member.name === name && member.id !== leaderId)
+      : members.some(({ id }) => id === memberId) || removedIds.includes(memberId);
+  // The others may still follow the last process of this replica. But a leader that answers with
+  // its id is the original of which this replica is a copy.
+  const hasOtherLeader = ({ id, leaderId, cluster }: MemberAnswer): boolean =>
+    cluster.members.some((member) => member.id === leaderId) &&
+    (leaderId !== memberId || leaderId === id);
+  for (; ; await clock.sleep(PAUSE_MS, signal)) {
+    const { answers, withOwnId, gaps } = await survey(discovery, memberId ?? 0n);
+    signal?.throwIfAborted();
+    if ([...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster).some(hasOtherLeader)) {
+      const text = 'the data of this member are damaged, and the others have a leader';
+      return isDamaged ? new MemberError('MEMBER_DATA_LOST', text, { cause: error }) : error;
+    }
+    // Its own address is one gap.
+    if (isDamaged && voters === 1 && answers.length === 0 && gaps.length <= 1) return error;
+    const problem = isDamaged ? 'its data are damaged' : 'its data were refused';
+    onWait(`${problem}, and stay until the replicas in --join have a leader: ${error.message}`);
+  }
+}

@@ -1,0 +1,106 @@
+import { formatId } from '../lib/ids.js';
+import { DivergedError } from './errors.js';
+import type {
+  AppendEntriesArgs,
+  EntryId,
+  LogIndex,
+  LogSummary,
+  MemberId,
+  Term,
+} from './messages.js';
+import type { Raft } from './raft.js';
+
+/*
+ * Raft assumes that a disk never forgets. If a majority of the voters returns to disk snapshots,
+ * it commits other entries at indexes that were committed before, and may even use the same terms
+ * again. The log of a member that has kept its data has then diverged from theirs. These checks,
+ * an addition to Figure 2, keep such members apart. README.md has the argument.
+ */
+
+/** A member that rejects a leader stops after this many election timeouts without another one. */
+export const DIVERGED_TIMEOUTS = 5;
+
+/**
+ * Compares the log of a leader or candidate with the log of this member, including their compacted
+ * parts. Entries that are not committed may differ, unless they have the same term.
+ *
+ * @returns the first index at which the logs are known to have diverged, or null
+ */
+export function findDivergence({ log, commitIndex }: Raft, other: LogSummary): LogIndex | null {
+  const own = log.summary();
+  const lastIndex = Math.min(own.lastIndex, other.lastIndex);
+  const indexes = [...own.termHistory, ...other.termHistory]
+    .map(({ index }) => index)
+    .filter((index) => index <= lastIndex)
+    .sort((a, b) => a - b);
+  for (const index of indexes) {
+    const ours = own.termHistory.findLast((entry) => entry.index <= index);
+    const theirs = other.termHistory.findLast((entry) => entry.index <= index);
+    if (ours && theirs && cannotReplace(ours, theirs, index <= commitIndex)) return index;
+  }
+  return null;
+}
+
+function cannotReplace(ours: EntryId, theirs: EntryId, isCommitted: boolean): boolean {
+  return ours.term === theirs.term ? ours.checksum !== theirs.checksum : isCommitted;
+}
+
+/**
+ * Like findDivergence, for the entries that a message names. This also finds a leader whose machine
+ * was restored with its memory, and which therefore continues in the same term.
+ */
+export function findDivergentEntry(raft: Raft, args: AppendEntriesArgs): LogIndex | null {
+  const { prevLogIndex: index, prevLogTerm: term, prevLogChecksum: checksum } = args;
+  if (checksum !== 0 && conflictsWithLog(raft, { index, term, checksum })) return index;
+  for (const entry of args.entries) {
+    if (entry.index > raft.log.lastIndex) break;
+    if (conflictsWithLog(raft, entry)) return entry.index;
+  }
+  return null;
+}
+
+function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean {
+  const { index } = theirs;
+  if (index < log.firstIndex || index > log.lastIndex) return false;
+  return cannotReplace(log.at(index), theirs, index <= commitIndex);
+}
+
+/**
+ * Whether this member must ignore the leader of `term`, which is not below currentTerm. The answer
+ * is remembered, because later messages of the same leader need not show the divergence.
+ *
+ * @param divergedAt what this message shows
+ * @throws DivergedError, see onDivergedPeer
+ */
+export function rejectsLeader(
+  raft: Raft,
+  { term, leaderId }: { readonly term: Term; readonly leaderId: MemberId },
+  divergedAt: LogIndex | null,
+): boolean {
+  const isKnown = raft.divergedLeader?.term === term && raft.divergedLeader.leaderId === leaderId;
+  if (!isKnown) {
+    if (divergedAt === null) return false;
+    raft.divergedLeader = { term, leaderId };
+    raft.ports.logger.error(
+      { leaderId: formatId(leaderId), term, index: divergedAt, commitIndex: raft.commitIndex },
+      'rejecting a leader whose log has diverged from the log of this member',
+    );
+  }
+  onDivergedPeer(raft, leaderId);
+  return true;
+}
+
+/**
+ * Called for each sign that `peer` belongs to a working cluster whose log has diverged. This member
+ * does not stop at once, because it may belong to a majority that is just electing its own leader.
+ *
+ * @throws DivergedError if this member has had no other leader for DIVERGED_TIMEOUTS
+ */
+export function onDivergedPeer(raft: Raft, peer: MemberId): void {
+  const now = raft.ports.clock.now();
+  if (raft.leaderId === peer) raft.becomeFollower(raft.currentTerm, null);
+  if (raft.hasActiveLeader()) return;
+  raft.divergedSince ??= now;
+  if (now - raft.divergedSince < DIVERGED_TIMEOUTS * raft.options.electionTimeoutMs) return;
+  throw new DivergedError(peer, raft.commitIndex);
+}
