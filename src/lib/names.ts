@@ -10,13 +10,18 @@ import { type LookupAddress, promises as dns, type SrvRecord } from 'node:dns';
 import { readFileSync } from 'node:fs';
 import { isIP, type LookupFunction } from 'node:net';
 import { hostname } from 'node:os';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from './on-abort.js';
 
-/** The wait doubles with each try, so a silent server costs about 7 s. */
-const QUERY_OPTIONS = { timeout: 1_000, tries: 3 };
+/** `askDns` repeats queries itself, because a resolver discards late answers to earlier tries. */
+const QUERY_OPTIONS = { timeout: 5_000, tries: 1 };
+/** How long a server may be silent before the next one is asked too. */
+const NEXT_SERVER_MS = 500;
+/** How long to wait for IPv6 addresses after the answer for IPv4. Some servers never send them. */
+const IPV6_GRACE_MS = 250;
 /**
  * A resolver holds a file descriptor until it is garbage collected, so it is reused. But it reads
- * the list of servers only once, and some releases of Node.js let it cache answers.
+ * the list of servers only once.
  */
 const RESOLVER_LIFE_MS = 10_000;
 /** The codes with which DNS says that there is no such record. */
@@ -31,8 +36,18 @@ interface Lookup {
   callers: number;
 }
 
+interface PooledResolver {
+  readonly resolver: dns.Resolver;
+  /** The name servers of the system, in their order. */
+  readonly servers: readonly string[];
+  readonly createdAt: number;
+}
+
+/** Sends one query, and resolves to at least one record. */
+type Query<T> = (resolver: dns.Resolver) => Promise<T[]>;
+
 const lookups = new Map<string, Lookup>();
-let idleResolvers: { readonly resolver: dns.Resolver; readonly createdAt: number }[] = [];
+let idleResolvers: PooledResolver[] = [];
 
 /**
  * The addresses of a host, at least one. Those of IPv4 come first.
@@ -47,18 +62,30 @@ export async function resolveHost(host: string, signal?: AbortSignal): Promise<s
   return [...new Set(addresses)].sort((a, b) => isIP(a) - isIP(b));
 }
 
-/** The SRV records of a full name. Rejects if it has none. */
+/** The SRV records of a name. Rejects if it has none. */
 export function resolveService(name: string): Promise<readonly SrvRecord[]> {
-  return shared(`service ${name}`, undefined, (cancel) =>
-    query(cancel, (resolver) => resolver.resolveSrv(name)),
-  );
+  return shared(`service ${name}`, undefined, async (cancel) => {
+    const settings = readLines('/etc/resolv.conf');
+    let failure: unknown;
+    for (const fullName of settings === null ? [name] : searchList(name, settings)) {
+      try {
+        return await askDns((resolver) => resolver.resolveSrv(fullName), cancel);
+      } catch (thrown) {
+        if (failure === undefined || isDenial(failure)) failure = thrown;
+      }
+    }
+    throw failure;
+  });
 }
 
 /** The names of an IP address. Rejects if it has none. */
 export function resolveAddress(address: string, signal: AbortSignal): Promise<readonly string[]> {
-  return shared(`address ${address}`, signal, (cancel) =>
-    query(cancel, (resolver) => resolver.reverse(address)),
-  );
+  // `reverse` reports the failure of a server as a denial, after which no other would be asked.
+  const query: Query<string> = (resolver) =>
+    resolver.reverse(address).catch((cause: unknown) => {
+      throw new Error(`found no name for ${address}`, { cause });
+    });
+  return shared(`address ${address}`, signal, (cancel) => askDns(query, cancel));
 }
 
 /** `resolveHost` as the option `lookup` of `net.connect` and `http.request`. */
@@ -121,41 +148,116 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
 
   const failures = new Set<unknown>();
   for (const fullName of searchList(name, settings)) {
-    const answers = await query(cancel, (resolver) =>
-      Promise.allSettled([resolver.resolve4(fullName), resolver.resolve6(fullName)]),
+    const onFailure = (thrown: unknown): string[] => {
+      failures.add(errorCode(thrown));
+      return [];
+    };
+    const ipv4 = askDns((resolver) => resolver.resolve4(fullName), cancel);
+    const ipv6 = askDns((resolver) => resolver.resolve6(fullName), cancel).catch(onFailure);
+    const afterGrace = () => Promise.race([ipv6, sleep(IPV6_GRACE_MS, [], { ref: false })]);
+    const addresses = await ipv4.then(
+      async (found) => [...found, ...(await afterGrace())],
+      (thrown) => {
+        onFailure(thrown);
+        return errorCode(thrown) === 'ENOTFOUND' ? afterGrace() : ipv6;
+      },
     );
-    const addresses = answers.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
     if (addresses.length > 0) return addresses;
-    for (const one of answers) {
-      if (one.status === 'rejected') failures.add((one.reason as NodeJS.ErrnoException).code);
-    }
+    cancel.throwIfAborted();
   }
-  // UNKNOWN is the code with which Deno refuses a name with an underscore.
-  const mayKnowMore = failures.has('UNKNOWN') || hasOtherSources();
+  // UNKNOWN is the code with which Deno refuses a name with an underscore. ENODATA may be a
+  // referral from a server without recursion, which only the system can tell from a denial.
+  const mayKnowMore = failures.has('UNKNOWN') || failures.has('ENODATA') || hasOtherSources();
   // The system asks DNS again, so it would wait for a silent server too.
   if (mayKnowMore && !failures.has('ETIMEOUT')) return askSystem(name);
   const failure = [...failures].find((code) => !DENIALS.includes(code)) as string | undefined;
   const code = failure === undefined ? 'ENOTFOUND' : 'EAI_AGAIN';
   const reason = failure === undefined ? 'no such host' : `DNS has failed with ${failure}`;
-  throw Object.assign(new Error(`cannot resolve ${name}: ${reason} (${code})`), { code });
+  throw dnsError(`cannot resolve ${name}: ${reason}`, code);
 }
 
-/** A resolver serves one query at a time, because it can only cancel all that it has. */
-async function query<T>(
+/**
+ * Asks the name servers in their order, with the `timeout` and `attempts` of resolv.conf(5). The
+ * first round is quick, and ends with an extra query to the first server, in case one was lost.
+ */
+function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
+  const settings = readLines('/etc/resolv.conf') ?? [];
+  const timeoutMs = 1_000 * (numericOption(settings, 'timeout', 5) || 1);
+  const attempts = Math.min(numericOption(settings, 'attempts', 2) || 1, 5);
+  const pooled = takeResolver();
+  idleResolvers.push(pooled);
+  const { servers } = pooled;
+
+  async function askFrom(turn: number): Promise<T[]> {
+    const own = askServer(servers[turn % servers.length] ?? '', query, timeoutMs, cancel);
+    if (turn === attempts * servers.length) return own;
+    const isAnswered = own.then(() => true, isDenial);
+    const waitMs = turn < servers.length ? NEXT_SERVER_MS : timeoutMs;
+    if (await Promise.race([isAnswered, sleep(waitMs, false, { ref: false })])) return own;
+    // Records from a later server count at once. Its denial counts only when this server has
+    // failed, because a slow server may be the only one that knows the name.
+    const later = askFrom(turn + 1);
+    const inOrder = async () => ((await isAnswered) ? own : later);
+    return Promise.race([inOrder(), later.catch(inOrder)]);
+  }
+  return askFrom(0);
+}
+
+/**
+ * A resolver gets only one server, because it would not ask another after SERVFAIL or REFUSED. It
+ * serves one query at a time, because it can only cancel all that it has.
+ */
+async function askServer<T>(
+  server: string,
+  query: Query<T>,
+  timeoutMs: number,
   cancel: AbortSignal,
-  ask: (resolver: dns.Resolver) => Promise<T>,
-): Promise<T> {
+): Promise<T[]> {
   cancel.throwIfAborted();
+  const pooled = takeResolver();
+  const { resolver, servers } = pooled;
+  // `setServers` cannot express the interface that a link-local address needs.
+  if (!servers.some((address) => address.startsWith('fe80:'))) {
+    // The resolver must forget the server, or it would shorten its timeout after quick answers.
+    resolver.setServers([]);
+    resolver.setServers([server]);
+  }
+  const timer = setTimeout(() => resolver.cancel(), timeoutMs);
+  const removeListener = onAbort(cancel, () => resolver.cancel());
+  try {
+    const records = await query(resolver);
+    // An alias whose target has no such record.
+    if (records.length === 0) throw dnsError(`${server} has no such record`, 'ENODATA');
+    return records;
+  } catch (thrown) {
+    if (errorCode(thrown) !== 'ECANCELLED') throw thrown;
+    throw dnsError(`the name server ${server} does not answer`, 'ETIMEOUT');
+  } finally {
+    clearTimeout(timer);
+    removeListener();
+    idleResolvers.push(pooled);
+  }
+}
+
+function takeResolver(): PooledResolver {
   const now = performance.now();
   idleResolvers = idleResolvers.filter(({ createdAt }) => now - createdAt < RESOLVER_LIFE_MS);
-  const used = idleResolvers.pop() ?? { resolver: new dns.Resolver(QUERY_OPTIONS), createdAt: now };
-  const removeListener = onAbort(cancel, () => used.resolver.cancel());
-  const answer = await ask(used.resolver).finally(() => {
-    removeListener();
-    idleResolvers.push(used);
-  });
-  cancel.throwIfAborted();
-  return answer;
+  const idle = idleResolvers.pop();
+  if (idle !== undefined) return idle;
+  const resolver = new dns.Resolver(QUERY_OPTIONS);
+  return { resolver, servers: resolver.getServers(), createdAt: now };
+}
+
+function dnsError(message: string, code: string): Error {
+  return Object.assign(new Error(`${message} (${code})`), { code });
+}
+
+function errorCode(thrown: unknown): unknown {
+  return (thrown as NodeJS.ErrnoException).code;
+}
+
+function isDenial(thrown: unknown): boolean {
+  return DENIALS.includes(errorCode(thrown));
 }
 
 async function askSystem(name: string): Promise<string[]> {
@@ -186,8 +288,9 @@ function readLines(path: string, text = ''): Line[] | null {
 function listedAddresses(name: string): string[] {
   const plainName = name.replace(/\.$/, '');
   const hosts = readLines('/etc/hosts', plainName) ?? [];
+  const isWanted = (listed: string) => listed === plainName || listed === `${plainName}.`;
   return hosts.flatMap(([address = '', ...names]) =>
-    isIP(address) !== 0 && names.includes(plainName) ? [address] : [],
+    isIP(address) !== 0 && names.some(isWanted) ? [address] : [],
   );
 }
 
@@ -196,12 +299,17 @@ function searchList(name: string, settings: readonly Line[]): string[] {
   if (name.endsWith('.')) return [name];
   const search = settings.findLast(([key]) => key === 'search' || key === 'domain');
   const domains = search?.slice(1) ?? /(?<=\.).+/.exec(hostname()) ?? [];
-  const options = settings.filter(([key]) => key === 'options').flat();
-  const minDots = Number(options.findLast((one) => one.startsWith('ndots:'))?.split(':')[1] ?? 1);
+  const minDots = numericOption(settings, 'ndots', 1);
   const completed = domains.filter((domain) => domain !== '.').map((domain) => `${name}.${domain}`);
   const dots = name.split('.').length - 1;
   const names = dots >= minDots ? [name, ...completed] : [...completed, name];
   return names.map((one) => one.replace(/\.?$/, '.'));
+}
+
+/** The value in a line such as `options ndots:5`. */
+function numericOption(settings: readonly Line[], name: string, byDefault: number): number {
+  const options = settings.filter(([key]) => key === 'options').flat();
+  return Number(options.findLast((one) => one.startsWith(`${name}:`))?.split(':')[1] ?? byDefault);
 }
 
 /** Whether the system also knows names from other sources, such as multicast DNS or LDAP. */

@@ -6,6 +6,10 @@ const TYPES = { A: 1, AAAA: 28, SRV: 33 };
 const HEADER_BYTES = 12;
 const FLAGS_ANSWER = 0x8580;
 const NO_SUCH_NAME = 3;
+/** The flags of responses without records. A referral is neither authoritative nor recursive. */
+const FAILURES = { SERVFAIL: 0x8182, REFUSED: 0x8185, referral: 0x8100 };
+
+type Fault = keyof typeof FAILURES | 'silence' | 'silence for AAAA';
 
 /** A DNS server for tests (RFC 1035). Names have no trailing dot. */
 export class DnsServer {
@@ -15,11 +19,14 @@ export class DnsServer {
   readonly silent = new Set<string>();
   /** The name of each query for an IPv4 address. */
   readonly asked: string[] = [];
+  /** Applies to all names. */
+  fault: Fault | null = null;
+  delayMs = 0;
 
   private constructor(private readonly socket: Socket) {
     socket.on('message', (query, { port, address }) => {
       const answer = this.#answer(query);
-      if (answer) socket.send(answer, port, address);
+      if (answer) setTimeout(() => socket.send(answer, port, address), this.delayMs);
     });
   }
 
@@ -34,9 +41,11 @@ export class DnsServer {
   get environment(): Readonly<Record<string, string>> {
     const script = `import { promises as dns } from 'node:dns';
       dns.Resolver = class extends dns.Resolver {
-        constructor(options) {
-          super(options);
-          this.setServers(['127.0.0.1:${this.socket.address().port}']);
+        setServers() {
+          super.setServers(['127.0.0.1:${this.socket.address().port}']);
+        }
+        getServers() {
+          return ['127.0.0.1'];
         }
       };`;
     const url = `data:text/javascript,${encodeURIComponent(script)}`;
@@ -53,9 +62,12 @@ export class DnsServer {
     const type = query.readUInt16BE(at);
     if (type === TYPES.A) this.asked.push(name);
     if (this.silent.has(labels[0] ?? '')) return null;
-    const known = this.records.get(name);
+    const { fault } = this;
+    if (fault === 'silence' || (fault === 'silence for AAAA' && type === TYPES.AAAA)) return null;
+    const failure = fault === null || fault === 'silence for AAAA' ? null : FAILURES[fault];
+    const known = failure === null ? this.records.get(name) : undefined;
     const answers = (known ?? []).map(recordOf).filter((one) => one.readUInt16BE(2) === type);
-    const flags = FLAGS_ANSWER | (known ? 0 : NO_SUCH_NAME);
+    const flags = failure ?? FLAGS_ANSWER | (known ? 0 : NO_SUCH_NAME);
     const header = words(query.readUInt16BE(0), flags, 1, answers.length, 0, 0);
     return Buffer.concat([header, query.subarray(HEADER_BYTES, at + 4), ...answers]);
   }

@@ -15,6 +15,7 @@ import { Running } from '../cli/processes.js';
 import { run } from '../clients/programs.js';
 import { isInstalled, MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
 import { until } from '../until.js';
+import { DnsServer } from './dns-server.js';
 import { enterSandbox, Sandbox } from './sandbox.js';
 
 const skip = isInstalled('raftkv') ? enterSandbox() : 'needs npm run build';
@@ -260,8 +261,55 @@ scenario('names resolve as they do for other programs', '', async () => {
       assert.deepEqual(await outcome(resolveHost(name)), expected, `${name} with ${settings}`);
     }
   }
-  sandbox.write('/etc/hosts', '');
+  sandbox.write('/etc/hosts', '10.0.1.2 rooted.test.\n');
+  assert.deepEqual(await resolveHost('rooted.test'), ['10.0.1.2']);
   assert.deepEqual(await resolveHost('localhost'), ['127.0.0.1', '::1']);
+});
+
+/** Lists a new server in /etc/resolv.conf, before the server of the sandbox. */
+function addFirstServer(address: string, settings: string): Promise<DnsServer> {
+  sandbox.write('/etc/resolv.conf', `nameserver ${address}\nnameserver fd00::1\n${settings}\n`);
+  return DnsServer.start(53, address);
+}
+
+scenario('members and commands find names although the first DNS server fails', '', async (t) => {
+  const first = await addFirstServer('127.0.3.1', `search absent.test test\n${PATIENT}`);
+  for (const { records } of [first, sandbox.dns]) {
+    records.set('m1.test', ['127.0.0.1']).set('m2.test', ['127.0.0.2']);
+    records.set('_etcd-client._tcp.example.test', [2379]);
+  }
+  first.fault = 'SERVFAIL';
+  const start = replicas(t);
+  const members = ['m1', 'm2'].map((name) => {
+    const flags = [
+      '--initial-cluster=m1=http://m1:2380,m2=http://m2:2380',
+      `--listen-peer-urls=http://${name}:2380`,
+      `--listen-client-urls=http://${name}:2379`,
+    ];
+    return start(name, flags, []);
+  });
+  await writes(members[0] as MemberProcess, '127.0.0.1');
+
+  for (const [fault, target] of [
+    ['REFUSED', '--endpoints=m1:2379'],
+    ['referral', '--endpoints=m1:2379'],
+    ['silence', '--endpoints=m1.test:2379'],
+    ['silence for AAAA', '--endpoints=m1:2379'],
+    ['SERVFAIL', '--discovery-srv=example'],
+  ] as const) {
+    first.fault = fault;
+    // Shorter than the timeout in /etc/resolv.conf, so the command must not wait for the server.
+    const get = new Running([target, '--dial-timeout=15s', '--command-timeout=60s', 'get', 'k']);
+    assert.equal(await exitCodeOf(get), 0, `${fault}: ${get.stderr}`);
+  }
+});
+
+scenario('a slow DNS server overrules a later one that denies the name', '', async (t) => {
+  const first = await addFirstServer('127.0.3.2', 'search .');
+  first.records.set('member', ['127.0.0.9']);
+  first.delayMs = 2_500;
+  const member = replicas(t)('alone', ['--listen-client-urls=http://member:2379'], []);
+  await writes(member, '127.0.0.9');
 });
 
 scenario('lookups do not use up file descriptors', KUBERNETES, async () => {
