@@ -19,6 +19,7 @@ import { COMMIT, VERSION, versionText } from '../lib/version.js';
 import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
 import { hasData } from '../storage/data-directory.js';
+import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
 import { ignorePipeErrors, note, writeOut } from './stdio.js';
 
 /** Exit codes of `raftkv server`. */
@@ -66,6 +67,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
   }
   // SIGHUP reopens log files. It must not end a member that has none, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
+  releaseOutputFilesAtExit();
   tuneMalloc();
   try {
     const gathered = await gatherOptions(args, process.env);
@@ -82,6 +84,8 @@ export async function runServer(args: readonly string[]): Promise<number> {
     const loaded = { config, warnings: [...warnings, ...exposed] };
     return await serve(loaded, etcdVariables(gathered), openLogger(config));
   } catch (thrown) {
+    // After a failed start, writes or lookups may still hang in the thread pool.
+    if (!(thrown instanceof ConfigError)) startExitWatchdog();
     // Expected errors are printed as one line, without a stack trace.
     if (!(thrown instanceof RaftkvError)) throw thrown;
     // docs/reference/errors.md explains the error codes. Configuration errors do not need an
@@ -103,6 +107,7 @@ async function serve(
 ): Promise<number> {
   const notifySystemd = systemdNotifier(logger);
   const exitWith = (error: Error, message: string): never => {
+    startExitWatchdog();
     logger.fatal({ err: error }, message);
     process.exit(exitCodeOf(error));
   };
@@ -323,6 +328,7 @@ function waitForSignal(logger: Logger): Promise<NodeJS.Signals> {
     let isStopping = false;
     const onSignal = (signal: NodeJS.Signals): void => {
       if (isStopping) {
+        startExitWatchdog();
         logger.warn({ signal }, 'received a second signal, exiting');
         process.exit(FAILED);
       }

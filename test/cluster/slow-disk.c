@@ -1,7 +1,10 @@
 // A library for LD_PRELOAD. Each sync lasts as many milliseconds as the file SLOW_DISK says.
+// With a negative number it fails.
 #define _GNU_SOURCE
+#include <errno.h>
 #include <stdio.h>
 #include <stdlib.h>
+#include <sys/stat.h>
 #include <sys/syscall.h>
 #include <unistd.h>
 
@@ -17,8 +20,13 @@ static long delay_ms(void) {
 }
 
 static int slowly(long call, int fd) {
+  struct stat status;
+  int is_on_disk = fstat(fd, &status) == 0 && (S_ISREG(status.st_mode) || S_ISDIR(status.st_mode));
+  if (!is_on_disk) return syscall(call, fd);
   for (long ms = 0; ms < delay_ms(); ms += POLL_MS) usleep(POLL_MS * 1000);
-  return syscall(call, fd);
+  if (delay_ms() >= 0) return syscall(call, fd);
+  errno = EIO;
+  return -1;
 }
 
 int fsync(int fd) { return slowly(SYS_fsync, fd); }

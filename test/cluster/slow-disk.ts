@@ -9,6 +9,9 @@ const SOURCE = fileURLToPath(new URL('slow-disk.c', import.meta.url));
 /** Longer than any test. */
 export const FOR_EVER_MS = 1e9;
 
+/** A delay that makes each sync fail with EIO. */
+export const FAILING = -1;
+
 /** Why no disk can be made slow here; false if it can. */
 export function whyNoSlowDisk(): string | false {
   const hasCompiler = process.platform === 'linux' && spawnSync('cc', ['--version']).status === 0;

@@ -1,0 +1,45 @@
+/*
+ * Keeps a failing disk from blocking the exit of `raftkv server`.
+ */
+import { spawn } from 'node:child_process';
+import { closeSync, fstatSync, openSync } from 'node:fs';
+import { devNull } from 'node:os';
+
+/** How long a failed member may take to exit before it is killed. */
+const EXIT_TIMEOUT_MS = 5_000;
+
+/**
+ * An exit handler of koffi syncs standard output and error, and deadlocks if that fails. So those
+ * that are files are replaced with the null device first.
+ */
+export function releaseOutputFilesAtExit(): void {
+  for (const descriptor of [1, 2].filter((one) => fstatSync(one).isFile())) {
+    process.once('exit', () => {
+      try {
+        closeSync(descriptor);
+      } catch {
+        // The descriptor is closed even if the disk reports an error.
+      }
+      // The system assigns the lowest free descriptor.
+      openSync(devNull, 'w');
+    });
+  }
+}
+
+/**
+ * Starts a process that kills this one unless it exits soon. Node.js waits for its thread pool when
+ * it exits, where a write may hang, and it runs no timers meanwhile. The log may block too.
+ */
+export function startExitWatchdog(): void {
+  // Its standard input ends when this process does, and the watchdog then exits too.
+  const script =
+    'process.stdin.resume();' +
+    `setTimeout(() => process.kill(${process.pid}, 'SIGKILL'), ${EXIT_TIMEOUT_MS}).unref();`;
+  try {
+    spawn(process.execPath, ['-e', script], { env: {}, stdio: ['pipe', 'ignore', 'ignore'] })
+      .on('error', () => undefined)
+      .unref();
+  } catch {
+    // If it cannot start a process, the member still tries to exit.
+  }
+}
