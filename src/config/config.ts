@@ -17,7 +17,7 @@ import {
   type ServerConfig,
 } from './server-config.js';
 import { withTlsDefaults } from './tls.js';
-import { checkUnsupported } from './unsupported.js';
+import { removeUnsupported } from './unsupported.js';
 import { urlsOf } from './urls.js';
 
 /**
@@ -38,10 +38,7 @@ export async function gatherOptions(
   given.delete('config-file');
   const warnings = [...(file?.warnings ?? []), ...environment.warnings, ...readFeatureGates(given)];
   checkDiscoveryFlags(given);
-  for (const [flag, value] of given) {
-    const warning = checkUnsupported(flag, value);
-    if (warning !== null) warnings.push(warning);
-  }
+  warnings.push(...removeUnsupported(given));
   return { given, warnings };
 }
 

@@ -1,4 +1,4 @@
-import { isMap, isScalar, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
+import { isAlias, isMap, LineCounter, type Node, type Pair, parseDocument } from 'yaml';
 import { readCredential } from './credentials.js';
 import { ConfigError } from './errors.js';
 import { type GatheredOptions, isBooleanFlag } from './flags.js';
@@ -9,8 +9,32 @@ import { currentName, findOption, optionFlags } from './options.js';
 /** The sections of etcd's configuration file. They turn a key into the name of a flag. */
 const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
   'client-transport-security': (key) => key.replace(/^allowed-/, 'client-cert-allowed-'),
-  'peer-transport-security': (key) => `peer-${key.replace(/^allowed-/, 'cert-allowed-')}`,
+  'peer-transport-security': (key) =>
+    `peer-${key.replace(/^peer-/, '').replace(/^allowed-/, 'cert-allowed-')}`,
 };
+
+/**
+ * etcd ignores unknown keys, and uses the last of several equal ones. raftkv does so with a
+ * warning, except for keys with these words: a mistake there could expose or lose data.
+ */
+const SAFETY_WORDS = new RegExp(
+  [
+    'allow|audit|auth|ca-file|cert|cipher|cors|crl|key|listen|passw|secret|secur|ssl|tls|whitelist',
+    'backup|cluster|corrupt|dir|discovery|join|name|peer|restore|retention',
+    '<<', // a merge key of YAML, which may stand for any of them
+  ].join('|'),
+  'i',
+);
+
+/** One key of the file, outside or inside of a section. */
+interface Entry {
+  readonly flag: string;
+  readonly value: unknown;
+  /** The file, the line and the key. */
+  readonly place: string;
+  /** The section and the key, as they are written. */
+  readonly key: string;
+}
 
 /**
  * Reads options from a YAML or JSON file, by flag name. Keys without a value are ignored.
@@ -18,26 +42,21 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
  * @throws ConfigError with the file and line
  */
 export function readConfigFile(path: string): GatheredOptions {
-  const lines = new LineCounter();
-  // With this schema, all values are text: 0123 keeps its digits.
-  const document = parseDocument(readCredential(path, `config file ${path}`).toString(), {
-    lineCounter: lines,
-    prettyErrors: false,
-    schema: 'failsafe',
-  });
-  const at = (offset = 0): string => `${path}:${lines.linePos(offset).line}`;
-  const [problem] = document.errors;
-  if (problem) {
-    throw new ConfigError(`${at(problem.pos[0])}: invalid YAML or JSON: ${problem.message}`);
-  }
   const given = new Map<string, Given>();
   const warnings: string[] = [];
-  const set = (flag: string, value: unknown, place: string): void => {
-    if (isBooleanFlag(flag) === undefined) {
-      throw new ConfigError(`${place}: unknown key${didYouMean(flag, optionFlags)}`);
+  const warnUnlessUnsafe = (problem: string, words: string): void => {
+    if (SAFETY_WORDS.test(words)) throw new ConfigError(problem);
+    warnings.push(problem);
+  };
+  for (const { flag, value, place, key } of readEntries(path)) {
+    if (value !== '' && isBooleanFlag(flag) === undefined) {
+      const advice = didYouMean(flag, optionFlags);
+      const innerKeys = typeof value === 'object' ? JSON.stringify(value) : '';
+      warnUnlessUnsafe(`${place}: unknown key${advice}`, key + advice + innerKeys);
+      continue;
     }
     const text = asText(flag, value, place);
-    if (text === '') return;
+    if (text === '') continue;
     // etcd reads a number as nanoseconds.
     const isNanoseconds = findOption(flag)?.kind.label === 'duration' && /^[1-9]\d*$/.test(text);
     if (isNanoseconds) {
@@ -45,33 +64,71 @@ export function readConfigFile(path: string): GatheredOptions {
         `${place} ${text} is read as nanoseconds, as etcd does; write a unit, such as 10s`,
       );
     }
-    given.set(currentName(flag), { place, text: isNanoseconds ? `${text}ns` : text });
-  };
-  if (document.contents === null) return { given, warnings };
-  if (!isMap(document.contents)) {
-    throw new ConfigError(`${path}: expected a map with lines such as "name: n1"`);
-  }
-  for (const { key, value } of document.contents.items as Pair<Node, Node | null>[]) {
-    const name = isScalar(key) ? String(key.value) : '';
-    const place = `${at(key.range?.[0])}: ${name}`;
-    const content: unknown = value?.toJS(document) ?? '';
-    const flagOf = Object.hasOwn(SECTIONS, name) ? SECTIONS[name] : undefined;
-    if (flagOf === undefined) {
-      set(name, content, place);
-    } else if (typeof content === 'object' && content !== null) {
-      for (const [inner, one] of Object.entries(content)) {
-        set(flagOf(inner), one, `${place}: ${inner}`);
-      }
-    } else if (content !== '') {
-      throw new ConfigError(`${place}: expected a map with lines such as "cert-file: /path"`);
+    const option = { place, text: isNanoseconds ? `${text}ns` : text };
+    const earlier = given.get(currentName(flag));
+    if (earlier !== undefined && earlier.text !== option.text) {
+      warnUnlessUnsafe(`${place} contradicts ${earlier.place}; remove one of them`, key);
     }
+    given.set(currentName(flag), option);
   }
   return { given, warnings };
 }
 
+/** As in etcd, the case of a key does not matter. @throws ConfigError */
+function readEntries(path: string): Entry[] {
+  const lines = new LineCounter();
+  // With this schema, all values are text: 0123 keeps its digits.
+  const document = parseDocument(readCredential(path, `config file ${path}`).toString(), {
+    lineCounter: lines,
+    prettyErrors: false,
+    schema: 'failsafe',
+    uniqueKeys: false,
+  });
+  const at = (offset = 0): string => `${path}:${lines.linePos(offset).line}`;
+  const [problem] = document.errors;
+  if (problem) {
+    throw new ConfigError(`${at(problem.pos[0])}: invalid YAML or JSON: ${problem.message}`);
+  }
+  if (document.contents === null) return [];
+  if (!isMap(document.contents)) {
+    throw new ConfigError(`${path}: expected a map with lines such as "name: n1"`);
+  }
+  const toEntry = ({ key, value }: Pair<Node, Node | null>, section = ''): Entry => {
+    const name = String(key.toJS(document));
+    const fullKey = section === '' ? name : `${section}: ${name}`;
+    return {
+      flag: SECTIONS[section]?.(name.toLowerCase()) ?? name.toLowerCase(),
+      value: value?.toJS(document) ?? '',
+      place: `${at(key.range?.[0])}: ${fullKey}`,
+      key: fullKey,
+    };
+  };
+  return (document.contents.items as Pair<Node, Node | null>[]).flatMap((pair) => {
+    const entry = toEntry(pair);
+    if (!Object.hasOwn(SECTIONS, entry.flag)) return [entry];
+    const section = isAlias(pair.value) ? pair.value.resolve(document) : pair.value;
+    if (isMap<Node, Node | null>(section)) {
+      return section.items.map((inner) => toEntry(inner, entry.flag));
+    }
+    if (typeof entry.value === 'string' && scalarText(entry.flag, entry.value) === '') return [];
+    throw new ConfigError(`${entry.place}: expected a map with lines such as "cert-file: /path"`);
+  });
+}
+
+/** Translates the notations of YAML 1.1, which etcd reads, to those of flags. */
+function scalarText(flag: string, text: string): string {
+  if (/^(~|null|Null|NULL)$/.test(text)) return '';
+  if (isBooleanFlag(flag) === true) {
+    return text.replace(/^(y|yes|on)$/i, 'true').replace(/^(n|no|off)$/i, 'false');
+  }
+  // Helm writes large numbers with an exponent.
+  const isNumeric = ['number', 'size', 'duration'].includes(findOption(flag)?.kind.label ?? '');
+  return isNumeric && /^[\d.]+e\+?\d+$/i.test(text) ? String(Number(text)) : text;
+}
+
 /** Converts a value to the text of a flag. An empty text: it is not set. */
 function asText(flag: string, value: unknown, place: string): string {
-  if (typeof value === 'string') return value === 'null' ? '' : value;
+  if (typeof value === 'string') return scalarText(flag, value);
   if (Array.isArray(value)) return value.join();
   const entries = Object.entries(value as Record<string, string | string[]>);
   if (flag === 'initial-cluster') {

@@ -1,3 +1,5 @@
+import { ConfigError } from './errors.js';
+
 const UNIT_MS: Readonly<Record<string, number>> = {
   ns: 1e-6,
   us: 1e-3,
@@ -67,4 +69,18 @@ export function parseGoInteger(text: string): number | null {
     return sign === '-' && value !== 0 ? -value : value;
   }
   return null;
+}
+
+/**
+ * Splits a list at its commas. Ignores empty entries, as etcd does: templates often leave a
+ * trailing comma.
+ *
+ * @throws ConfigError if no entry remains
+ */
+export function splitList(text: string, option: string): string[] {
+  const entries = text.split(',').map((entry) => entry.trim());
+  if (entries.some((entry) => entry !== '')) return entries.filter((entry) => entry !== '');
+  throw new ConfigError(
+    `${option}: "${text}" has only empty entries; add one, or remove the option`,
+  );
 }

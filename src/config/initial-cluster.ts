@@ -1,5 +1,6 @@
 import { createHash } from 'node:crypto';
 import { ConfigError } from './errors.js';
+import { splitList } from './go-flags.js';
 import { parseUrl } from './urls.js';
 
 /** A member in `--initial-cluster`. */
@@ -17,7 +18,7 @@ export interface InitialMember {
 export function parseInitialCluster(text: string, option = '--initial-cluster'): InitialMember[] {
   const members = new Map<string, string[]>();
   const ownerByUrl = new Map<string, string>();
-  for (const part of text.split(',').map((entry) => entry.trim())) {
+  for (const part of splitList(text, option)) {
     const equals = part.indexOf('=');
     const name = part.slice(0, Math.max(equals, 0));
     if (name === '') {

@@ -1,7 +1,7 @@
 import { voterCountProblem } from '../lib/voters.js';
 import { CIPHER_SUITES } from '../tls/port-tls.js';
 import { ConfigError, valueOrConfigError } from './errors.js';
-import { formatGoDuration, parseGoDuration, parseGoInteger } from './go-flags.js';
+import { formatGoDuration, parseGoDuration, parseGoInteger, splitList } from './go-flags.js';
 import { type InitialMember, parseInitialCluster } from './initial-cluster.js';
 import { didYouMean } from './names.js';
 import { type HostPort, parseS3Url, parseUrls } from './urls.js';
@@ -191,7 +191,10 @@ export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
 export const logLevel: Kind<'debug' | 'info' | 'warn' | 'error' | 'fatal'> = {
   label: 'debug|info|warn|error|panic|fatal',
   parse(given, name) {
-    const level = given.toLowerCase().replace('panic', 'fatal');
+    const level = given
+      .toLowerCase()
+      .replace(/^d?panic/, 'fatal')
+      .replace('warning', 'warn');
     return oneOf('debug', 'info', 'warn', 'error', 'fatal').parse(level, name);
   },
 };
@@ -215,12 +218,7 @@ export const initialCluster: Kind<readonly InitialMember[] | ConfigError> = {
 
 export const list: Kind<readonly string[]> = {
   label: 'one,two,...',
-  parse(given, name) {
-    if (given === '') return [];
-    const parts = given.split(',').map((part) => part.trim());
-    if (parts.includes('')) throw new ConfigError(`${name}: "${given}" has an empty entry`);
-    return parts;
-  },
+  parse: (given, name) => (given === '' ? [] : splitList(given, name)),
 };
 
 export const cipherSuites: Kind<readonly string[]> = {

@@ -113,7 +113,7 @@ const LARGE_QUOTA_BYTES = 8 * GIB;
 const LARGE_REQUEST_BYTES = 10 * 1024 * 1024;
 const HOUR_MS = 3_600_000;
 const MIN_RETENTION_MS = 1_000;
-const MAX_RETENTION_MS = 366 * 24 * HOUR_MS;
+const MAX_RETENTION_MS = 200 * 366 * 24 * HOUR_MS;
 const DEFAULT_RETENTION = { periodic: `${DEFAULT_RETENTION_HOURS}h`, revision: '0' } as const;
 
 /** The name of an option on the command line. */

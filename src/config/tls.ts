@@ -123,7 +123,7 @@ function checkPort(
         `or ${cert} and ${key}, or ${auto}`,
     );
   }
-  if (plan.isAuto && plan.requiresClientCertificate) {
+  if (secure && plan.isAuto && plan.requiresClientCertificate) {
     throw new ConfigError(
       `${auto} cannot verify certificates, but ${auth} requires it; ` +
         `use ${cert} and ${key} instead`,

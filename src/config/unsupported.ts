@@ -1,5 +1,6 @@
 import { VERSION } from '../lib/version.js';
 import { ConfigError } from './errors.js';
+import { splitList } from './go-flags.js';
 import type { Given } from './option.js';
 import { currentName, environmentName } from './options.js';
 
@@ -47,21 +48,36 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
       'proxy-write-timeout',
     'it concerns only --proxy',
   ],
+  ['enable-v2 enable-v2v3', 'raftkv does not serve the v2 API'],
+  ['debug log-package-levels', 'use --log-level'],
   ['logger', 'there is only one'],
 ];
 
-/** Flags that are rejected, unless their value turns the feature off. */
+/**
+ * Flags that are rejected, unless their value turns the feature off. If they were ignored, a member
+ * would accept any client, or bootstrap a cluster of its own.
+ */
 export const REJECTED: typeof IGNORED = [
   [
     'discovery discovery-config discovery-endpoints discovery-token',
     'use --initial-cluster or --discovery-srv',
   ],
   ['ca-file peer-ca-file', 'use --trusted-ca-file and --peer-trusted-ca-file'],
-  ['enable-v2 enable-v2v3', 'raftkv does not serve the v2 API'],
   ['proxy', 'raftkv has no proxy mode'],
-  ['debug log-package-levels', 'use --log-level'],
 ];
-const OFF = ['false', 'off', ''];
+const OFF = /^(false|off|)$/i;
+
+/** Options that etcd accepts with the value 0, which raftkv replaces with the default. */
+const DEFAULT_FOR_ZERO = [
+  'auth-token-ttl',
+  'bcrypt-cost',
+  'max-concurrent-streams',
+  'max-txn-ops',
+  'self-signed-cert-validity',
+  'snapshot-count',
+];
+/** Cipher suites that Go still has, and OpenSSL does not. */
+const OBSOLETE_SUITE = /^TLS_\w+_WITH_(3DES|RC4)_/;
 
 /** Boolean flags of 0.2.0, with their current names. The old name is an error. */
 const RENAMED_FLAGS = new Map([['allow-founding', 'allow-bootstrap']]);
@@ -86,20 +102,53 @@ export function isUnsupportedBoolean(flag: string): boolean | undefined {
 }
 
 /**
- * Returns a warning when a flag is ignored, and null for a supported flag.
+ * Removes from `given` what etcd accepts and raftkv ignores. Returns warnings.
  *
- * @throws ConfigError when the flag is rejected
+ * @throws ConfigError when a flag is rejected
  */
-export function checkUnsupported(flag: string, { text, place }: Given): string | null {
-  const name = currentName(flag);
-  const renamed = RENAMED_FLAGS.get(name);
+export function removeUnsupported(given: Map<string, Given>): string[] {
+  const warnings: string[] = [];
+  for (const [flag, value] of given) {
+    const reason = reasonToIgnore(flag, value, given);
+    if (reason === null) continue;
+    given.delete(flag);
+    // etcd has only one logger, zap, and many configurations name it.
+    if (flag !== 'logger') warnings.push(`${value.place} has no effect: ${reason}`);
+  }
+  return [...warnings, ...removeObsoleteSuites(given)];
+}
+
+/** Null for a supported flag and value. @throws ConfigError when the flag is rejected */
+function reasonToIgnore(
+  flag: string,
+  { text, place }: Given,
+  given: ReadonlyMap<string, Given>,
+): string | null {
+  const renamed = RENAMED_FLAGS.get(flag);
   if (renamed !== undefined) {
     const variable = environmentName(renamed);
     throw new ConfigError(`${place} was renamed: use ${renamed}, or ${variable} as a variable`);
   }
-  const reason = ignored.get(name) ?? rejected.get(name);
-  // etcd has only one logger, zap, and many configurations name it.
-  if (reason === undefined || name === 'logger') return null;
-  if (ignored.has(name) || OFF.includes(text)) return `${place} has no effect: ${reason}`;
+  if (text === '0' && DEFAULT_FOR_ZERO.includes(flag)) return '0 selects the default';
+  const isByRevision = given.get('auto-compaction-mode')?.text === 'revision';
+  if (flag === 'auto-compaction-retention' && isByRevision && /^[\d.]+[hms]/.test(text)) {
+    return `the mode revision needs a number, not ${text}, so the history is not compacted`;
+  }
+  const reason = rejected.get(flag);
+  if (reason === undefined) return ignored.get(flag) ?? null;
+  const hasSuccessor =
+    flag.endsWith('ca-file') && Boolean(given.get(flag.replace('ca-', 'trusted-ca-'))?.text);
+  if (hasSuccessor || OFF.test(text)) return reason;
   throw new ConfigError(`${place} is not supported by raftkv ${VERSION}: ${reason}; remove it`);
+}
+
+/** Leaves a list with only such suites to be rejected, because an empty one allows all suites. */
+function removeObsoleteSuites(given: Map<string, Given>): string[] {
+  const { text = '', place = '' } = given.get('cipher-suites') ?? {};
+  const suites = text === '' ? [] : splitList(text, place);
+  const obsolete = suites.filter((suite) => OBSOLETE_SUITE.test(suite));
+  if (obsolete.length === suites.length) return [];
+  const remaining = suites.filter((suite) => !obsolete.includes(suite)).join();
+  given.set('cipher-suites', { place, text: remaining });
+  return obsolete.map((suite) => `${place}: ${suite} has no effect: raftkv does not have it`);
 }

@@ -45,15 +45,10 @@ function urlProblem(text: string): string {
   return '';
 }
 
-/** A comma-separated list of URLs without repetitions. @throws ConfigError */
+/** A comma-separated list of URLs. Repetitions are dropped. @throws ConfigError */
 export function parseUrls(option: string, text: string): HostPort[] {
   const urls = text.split(',').map((part) => parseUrl(option, part.trim()));
-  const seen = new Set<string>();
-  for (const { url } of urls) {
-    if (seen.has(url)) throw new ConfigError(`${option}: ${url} is listed twice; list it once`);
-    seen.add(url);
-  }
-  return urls;
+  return [...new Map(urls.map((at) => [at.url, at])).values()];
 }
 
 /** Whether it means all addresses of the machine. */

@@ -77,9 +77,9 @@ test('config check reports errors, and creates nothing', async () => {
     /^\{"ok":true,.*"warnings":\["--advertise-client-urls http:\/\/0\.0\.0\.0:2379 is a wildcard/,
   );
   const bad = join(folder, 'bad.yaml');
-  writeFileSync(bad, 'name: n1\nheartbeat-intervall: 100\n');
+  writeFileSync(bad, 'name: n1\ndata-dirr: n1\n');
   for (const [args, line] of [
-    [[bad], /bad\.yaml:2: heartbeat-intervall: unknown key; did you mean heartbeat-interval\?$/m],
+    [[bad], /bad\.yaml:2: data-dirr: unknown key; did you mean data-dir\?$/m],
     [['--heartbeat-interval', '900'], /--election-timeout 1000 ms is too short/],
     [['--nmae', 'n1'], /unknown flag --nmae; did you mean --name\?$/m],
     [

@@ -152,6 +152,73 @@ test('reads YAML and JSON files, and those of etcd', async () => {
   assert.deepEqual([peerTls.isAuto, peerTls.allowed.commonNames], [true, ['x']]);
 });
 
+test('accepts the files of etcd that have obsolete keys, typing errors and YAML 1.1', async () => {
+  const { config, warnings } = await loadFile(
+    [
+      'Name: pg1',
+      'enable-v2: true',
+      'debug: true',
+      'log-package-levels: etcdserver=DEBUG',
+      'hearbeat-interval: 200',
+      'election-timeout: 2000',
+      'election-timeout: 3000',
+      'wal-dir: ~',
+      'pre-vote: No',
+      'quota-backend-bytes: 4.294967296e+09',
+      'snapshot-count: 0',
+      'log-level: warning',
+      'auto-compaction-retention: "10000"',
+      'initial-cluster: pg1=http://localhost:2380,pg2=http://localhost:3380,',
+      'listen-client-urls: http://127.0.0.1:2379,http://127.0.0.1:2379',
+      'host-whitelist: pg1,pg2,',
+      'peer-transport-security:',
+      '  peer-client-cert-auth: yes',
+      '  ca-file: /ca',
+      '  trusted-ca-file: /ca',
+    ].join('\n'),
+  );
+  assert.deepEqual(
+    warnings.map((warning) => /yaml:\d+: (?:\S+: )??([\w-]+):? [a-z]+ /.exec(warning)?.[1]),
+    [
+      'hearbeat-interval',
+      'election-timeout',
+      'enable-v2',
+      'debug',
+      'log-package-levels',
+      'snapshot-count',
+      'ca-file',
+      undefined,
+    ],
+  );
+  assert.match(warnings.at(-1) ?? '', /listen-peer-urls .* is not encrypted/);
+  assert.deepEqual(
+    [config.name, config.electionTimeoutMs, config.walDir, config.preVote, config.quotaBytes],
+    ['pg1', 3000, null, false, 2 ** 32],
+  );
+  assert.deepEqual(
+    [config.logLevel, config.peerClientCertAuth, config.hostWhitelist],
+    ['warn', true, ['pg1', 'pg2']],
+  );
+  assert.deepEqual(urlsOf(config.listenClientUrls), ['http://127.0.0.1:2379']);
+  assert.equal(requireBootstrap(config).members.length, 2);
+});
+
+test('warns about the variables that etcd 3.7 starts with, and that have no effect', async () => {
+  for (const environment of [
+    { ETCD_ENABLE_V2: 'true' },
+    { ETCD_DEBUG: 'True' },
+    { ETCD_LOG_PACKAGE_LEVELS: '*=INFO' },
+    { ETCD_PROXY: 'Off' },
+    { ETCD_MAX_TXN_OPS: '0' },
+    { ETCD_AUTO_COMPACTION_MODE: 'revision', ETCD_AUTO_COMPACTION_RETENTION: '1h' },
+    { ETCD_CIPHER_SUITES: 'TLS_RSA_WITH_AES_128_GCM_SHA256,TLS_RSA_WITH_3DES_EDE_CBC_SHA' },
+    { ETCD_AUTO_TLS: 'true', ETCD_CLIENT_CERT_AUTH: 'true' },
+  ] as EnvironmentVariables[]) {
+    const { warnings } = await load([], environment);
+    assert.match(warnings.join('\n'), /^.* no effect.*$/, JSON.stringify(environment));
+  }
+});
+
 test('keeps text values of a file that look like numbers, also through a YAML alias', async () => {
   const { config } = await loadFile(
     'data-dir: &id 0123\nname: *id\ninitial-cluster-token: 12345678901234567890\n',
@@ -165,7 +232,19 @@ test('keeps text values of a file that look like numbers, also through a YAML al
 test('rejects each invalid file with its line', async () => {
   for (const [content, expected] of [
     ['name: a\n\nnmae: b\n', /yaml:3: nmae: unknown key; did you mean name\?$/],
-    ['name: a\nname: b\n', /yaml:2: invalid YAML or JSON: Map keys must be unique/],
+    ['name: a\nname: b\n', /yaml:2: name contradicts .*yaml:1: name; remove one of them$/],
+    ['data_dir: /x\n', /unknown key; did you mean data-dir\?$/],
+    ['client-transport-securty:\n  cert-file: /x\n', /securty: unknown key/],
+    ['etcd:\n  client-cert-auth: true\n', /etcd: unknown key/],
+    ['x: &base {log-level: debug}\n<<: *base\n', /<<: unknown key/],
+    ['client-transport-security:\n  allowed-cn: [app]\n', /allowed-cn: unknown key/],
+    [
+      'peer-transport-security:\n  client-cert-auth: true\n  peer-client-cert-auth: false\n',
+      /peer-client-cert-auth contradicts/,
+    ],
+    ['peer-cert-allowed-cn: ","\n', /"," has only empty entries/],
+    ['proxy: on\n', /proxy is not supported/],
+    ['discovery: https://discovery.example/1\n', /discovery is not supported/],
     ['name: [a\n', /yaml:\d: invalid YAML or JSON/],
     ['- name\n', /expected a map with lines such as "name: n1"/],
     ['name: a\nsnapshot-count: many\n', /yaml:2: snapshot-count: expected a whole number/],
@@ -189,7 +268,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--cert-file /x', /^--cert-file needs --key-file$/],
     ['--peer-key-file /x', /^--peer-key-file needs --peer-cert-file$/],
     [
-      '--auto-tls --client-cert-auth',
+      '--auto-tls --client-cert-auth --listen-client-urls=https://localhost:1',
       /^--auto-tls cannot verify certificates, but --client-cert-auth requires it/,
     ],
     [
@@ -208,8 +287,8 @@ test('rejects each invalid configuration with one line that says what to do', as
       /^--auto-compaction-retention: expected a duration such as 30m or 24h/,
     ],
     [
-      '--auto-compaction-mode=revision --auto-compaction-retention=1h',
-      /expected a number of revisions, found "1h"/,
+      '--auto-compaction-mode=revision --auto-compaction-retention=many',
+      /expected a number of revisions, found "many"/,
     ],
     ['--backup-dir=default.raftkv/backups', /is inside --data-dir default.raftkv/],
     ['--backup-interval=1h', /--backup-interval is set, but no backups .* without --backup-dir/],
@@ -241,10 +320,9 @@ test('rejects each invalid configuration with one line that says what to do', as
     ],
     ['--listen-client-urls=unix://', /the socket path is missing, as in unix:\/\/\/run/],
     ['--listen-client-urls=', /remove the empty entry/],
-    ['--listen-client-urls=http://a:1,http://a:1', /listed twice/],
     ['--listen-client-urls=unix:///s --listen-metrics-urls=unix:///s', /use the same port/],
     ['--listen-client-urls=http://localhost:2380', /same port; give each its own/],
-    ['--max-txn-ops=0', /--max-txn-ops: expected a whole number from 1/],
+    ['--max-txn-ops=-1', /--max-txn-ops: expected a whole number from 1/],
     ['--pre-vote=maybe', /--pre-vote: expected true or false, found "maybe"/],
     ['--name=a,b', /--name: expected a name without spaces/],
     ['--log-level=loud', /--log-level: expected debug or info/],

@@ -245,7 +245,7 @@ test('a signal ends a member that waits for a key from a pipe', options, async (
 
 test('a member works with /dev/fd and the permission model', options, async (t) => {
   const path = join(await temporaryDirectory(t), 'raftkv.yaml');
-  writeFileSync(path, 'misspelled: 1\n');
+  writeFileSync(path, 'data-dirr: 1\n');
   const descriptor = openSync(path, 'r');
   t.after(() => closeSync(descriptor));
   const errorOf = (nodeFlags: string[], file: string): string =>
@@ -254,10 +254,10 @@ test('a member works with /dev/fd and the permission model', options, async (t) 
       env: { ...process.env, NODE_OPTIONS: '' },
       encoding: 'utf8',
     }).stderr;
-  assert.match(errorOf([], '/dev/fd/3'), /misspelled: unknown key/);
+  assert.match(errorOf([], '/dev/fd/3'), /data-dirr: unknown key/);
   if (!process.allowedNodeEnvironmentFlags.has('--permission')) return;
   const permissions = ['--permission', '--allow-fs-read=*', '--allow-addons'];
-  assert.match(errorOf(permissions, path), /misspelled: unknown key/);
+  assert.match(errorOf(permissions, path), /data-dirr: unknown key/);
 });
 
 test('a member keeps the address that it has printed for a debugger', options, async () => {
