@@ -61,8 +61,20 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   collectDefaultMetrics({ register: ofProcess, eventLoopMonitoringPrecision: LAG_TIMER_MS });
   return {
     contentType: ofProcess.contentType,
-    text: async () => (await memberMetrics(sources)) + withoutLagTimer(await ofProcess.metrics()),
+    async text() {
+      const ofMember = await memberMetrics(sources);
+      const text = withoutLagTimer(await ofProcess.metrics());
+      return ofMember + text + descriptorMetrics(text);
+    },
   };
+}
+
+/** etcd reports its file descriptors under a second pair of names. */
+function descriptorMetrics(ofProcess: string): string {
+  return (ofProcess.match(/^(# \w+ )?process_(open|max)_fds .*\n/gm) ?? [])
+    .join('')
+    .replaceAll('process_open_fds', 'os_fd_used')
+    .replaceAll('process_max_fds', 'os_fd_limit');
 }
 
 /** Node.js records the time between two runs of the timer, which includes its interval. */
@@ -262,6 +274,14 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
     'Duration of removing compacted revisions.',
     meters.maintenance.compactions,
   );
+  out.histogram(
+    'etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds',
+    'Duration of each step of a compaction, during which requests wait.',
+    meters.maintenance.compactionSteps,
+  );
+  // Zabbix reports an error for each of these two series that is missing.
+  out.gauge('etcd_debugging_mvcc_pending_events_total', 'Always 0: events are not queued.', 0);
+  out.counter('etcd_debugging_store_expires_total', 'Always 0: there is no v2 store.', 0);
   out.gauge('etcd_debugging_mvcc_watcher_total', 'Open watches.', watches.open);
   out.gauge(
     'etcd_debugging_mvcc_slow_watcher_total',
@@ -290,7 +310,7 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
 
 function addDisk(
   out: MetricsText,
-  { raft, kv }: DiskMeters,
+  { raft, kv, raftBytes }: DiskMeters,
   { disk, maintenance, isDamaged }: MemberMeters,
 ): void {
   out.histogram(
@@ -298,6 +318,7 @@ function addDisk(
     'Latency of synced writes to the Raft log.',
     raft,
   );
+  out.gauge('etcd_disk_wal_write_bytes_total', 'Bytes written to the Raft log.', raftBytes);
   out.histogram(
     'etcd_disk_backend_commit_duration_seconds',
     'Latency of synced writes to the key space.',

@@ -131,15 +131,26 @@ const MIXIN = `
   etcd_network_peer_round_trip_time_seconds_bucket grpc_server_started_total grpc_server_handled_total
   process_resident_memory_bytes`;
 
+/** Further metrics that the template of Zabbix and the integration of Datadog read. */
+const ZABBIX_AND_DATADOG = `
+  etcd_debugging_mvcc_pending_events_total etcd_debugging_store_expires_total
+  etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds_bucket etcd_disk_wal_write_bytes_total
+  etcd_debugging_mvcc_keys_total etcd_mvcc_put_total process_start_time_seconds`;
+
 test("every member has the metrics that etcd's dashboards and alerts use", options, async () => {
   let leaders = 0;
   for (const { clientPort } of cluster.members) {
     await callOnce(clientPort, methods.put, { key: 'measured' });
     const metrics = await (await fetch(`http://127.0.0.1:${clientPort}/metrics`)).text();
-    for (const name of MIXIN.trim().split(/\s+/)) {
+    for (const name of (MIXIN + ZABBIX_AND_DATADOG).trim().split(/\s+/)) {
       assert.match(metrics, new RegExp(`^${name}[{ ]`, 'm'));
     }
     assert.match(metrics, /^etcd_server_has_leader 1$/m);
+    assert.match(metrics, /^etcd_disk_wal_write_bytes_total [1-9]/m);
+    if (process.platform === 'linux') {
+      assert.match(metrics, /^process_open_fds (\d+)$[^]*^os_fd_used \1$/m);
+      assert.match(metrics, /^process_max_fds (\d+)$[^]*^os_fd_limit \1$/m);
+    }
     assert.match(
       metrics,
       /^grpc_server_handled_total\{grpc_code="OK",grpc_method="Put".*\} [1-9]/m,

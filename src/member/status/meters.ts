@@ -16,10 +16,13 @@ export class MaintenanceMeters {
   readonly defragmentations = new Histogram(exponentialBounds(0.1, 2, 13));
   /** From the first step of a compaction to the last. Milliseconds from 100 on. */
   readonly compactions = new Histogram(exponentialBounds(100, 2, 14));
+  /** Milliseconds from 1 on. */
+  readonly compactionSteps = new Histogram(exponentialBounds(1, 2, 13));
   #compactionBegunAt: number | null = null;
 
   /** Observes one step of a compaction. `isOver`: it was the last one. */
   onCompactionStep(begunAt: number, endedAt: number, isOver: boolean): void {
+    this.compactionSteps.observe(endedAt - begunAt);
     this.#compactionBegunAt ??= begunAt;
     if (!isOver) return;
     this.compactions.observe(endedAt - this.#compactionBegunAt);

@@ -56,6 +56,7 @@ export class LevelDatabase implements Database {
     private readonly syncSeconds = new Histogram([]),
     private readonly isSynced = true,
     private readonly preallocation: Preallocation | null = null,
+    private readonly onWritten?: (bytes: number) => void,
   ) {
     this.#location = level.location;
   }
@@ -176,6 +177,7 @@ export class LevelDatabase implements Database {
     }
     if (this.preallocation?.use(batchBytes)) await this.preallocation.extend();
     await batch.write({ sync: this.isSynced });
+    this.onWritten?.(batchBytes);
   }
 
   async #syncNames(changeMs: number): Promise<void> {

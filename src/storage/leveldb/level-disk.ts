@@ -58,6 +58,8 @@ const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);
 export class DiskMeters {
   readonly raft = new Histogram(SYNC_BOUNDS);
   readonly kv = new Histogram(SYNC_BOUNDS);
+  /** The size of the keys and values that were written to the Raft log. */
+  raftBytes = 0;
 }
 
 /** How a data directory is used. */
@@ -146,10 +148,12 @@ export class LevelDisk implements Disk {
       }
       const level = await (create ? open() : withNewestManifest(location, open));
       const { meters, isSynced } = this;
+      if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
       // On other systems it is not known to help, and on Windows LevelDB does not share its files.
-      const isPreallocated = isLog && isSynced && process.platform === 'linux';
+      const isPreallocated = isSynced && process.platform === 'linux';
       const preallocation = isPreallocated ? new Preallocation(location) : null;
-      return new LevelDatabase(level, isLog ? meters.raft : meters.kv, isSynced, preallocation);
+      const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);
+      return new LevelDatabase(level, meters.raft, isSynced, preallocation, onWritten);
     } catch (thrown) {
       throw storageFailure(location, 'opened', thrown);
     }
