@@ -35,6 +35,9 @@ USER node
 RUN export RAFTKV_DATA_DIR=/tmp/member; node bin/raftkv server & \
     until node bin/raftkv endpoint health; do sleep 1; kill -0 $! || exit 1; done \
     && node bin/raftkv put key value && node bin/raftkv get key && kill $! && wait $! && rm -r /tmp/member
+# Commands such as `raftkv snapshot save backup.db` need a directory in which they can write.
+# The chart mounts this one, because its root file system is read-only.
+WORKDIR /tmp
 VOLUME /var/lib/raftkv
 EXPOSE 2379 2380
 # Checks this member only. It needs no quorum, so members become healthy one by one while a cluster starts.

@@ -27,9 +27,8 @@ const services = MEMBERS.map(
 );
 writeFileSync(override, `services:${services.join('')}\n`);
 
-// As in docs/how-to/compose.md.
 const settings = join(folder, '.env');
-writeFileSync(settings, 'BACKUP_DIR=/backups\nBACKUP_INTERVAL=5s\n');
+writeFileSync(settings, '');
 
 /** @param more further Compose files */
 function compose(line: string, more: readonly string[] = []): Promise<string> {
@@ -100,6 +99,20 @@ describe('docker-compose.yml', () => {
       for (const member of MEMBERS.toReversed()) await compose(`up --detach ${member}`);
       await compose('up --wait');
       assert.deepEqual(idsOf(await eventually(members)), idsOf(earlier));
+    }));
+
+  test('a backup can be saved in a container and copied out', async () => {
+    await compose('exec -T raftkv1 raftkv snapshot save backup.db');
+    await compose(`cp raftkv1:/tmp/backup.db ${folder}`);
+    assert.equal((await command(['snapshot', 'status', join(folder, 'backup.db')])).code, 0);
+  });
+
+  // As in docs/how-to/compose.md.
+  test('backups are turned on at one member after the other', (t) =>
+    counter.during(t, async () => {
+      writeFileSync(settings, 'BACKUP_DIR=/backups\nBACKUP_INTERVAL=5s\n');
+      for (const member of MEMBERS) await compose(`up --wait --no-deps ${member}`);
+      await eventually(members);
     }));
 
   test('a cluster that loses all data volumes returns from its backups', async () => {

@@ -13,7 +13,7 @@ const IMAGE = [
   ...['/usr', '/bin', '/lib', '/lib64'].flatMap((path) => ['--ro-bind-try', path, path]),
   ['--dir', '/etc', '--ro-bind', '/etc/resolv.conf', '/etc/resolv.conf'],
   ['--dir', '/opt/node', '--ro-bind', join(process.execPath, '../..'), '/opt/node'],
-  ['--ro-bind', PROJECT, '/opt/raftkv', '--chdir', '/opt/raftkv'],
+  ['--ro-bind', PROJECT, '/opt/raftkv', '--chdir', '/tmp'],
   ['--proc', '/proc', '--dev', '/dev'],
 ].flat();
 
