@@ -54,8 +54,10 @@ export interface Channel {
   /**
    * Connects without sending a request. Rejects with ClientError CLIENT_UNREACHABLE or
    * CLIENT_ABORTED.
+   *
+   * @param maxMs a slow lookup of the host name extends `timeoutMs` up to this time
    */
-  ready(timeoutMs: number, signal?: AbortSignal): Promise<void>;
+  ready(timeoutMs: number, signal?: AbortSignal, maxMs?: number): Promise<void>;
   /** Rejects with ChannelError, or with ClientError if the request was not sent. */
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;

@@ -6,6 +6,8 @@ import { ClientError, unreachable } from './errors.js';
 
 /** If an endpoint has not connected after this time, the client also connects to the next one. */
 const NEXT_DIAL_MS = 200;
+/** The limit for an attempt to connect that waits for slow name servers. */
+const MAX_SLOW_DIAL_MS = 30_000;
 /**
  * How long the client prefers other endpoints after a failure, and how often it probes an endpoint
  * that is down.
@@ -58,9 +60,10 @@ export class Endpoints {
 
   async #connect(turn: number, signal: AbortSignal | undefined, leftMs: number): Promise<Endpoint> {
     const timeoutMs = Math.max(0, Math.min(this.#dialTimeoutMs, leftMs));
+    const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
     const dials: Promise<Endpoint>[] = [];
     for (const endpoint of this.#inOrder(turn)) {
-      dials.push(endpoint.channel.ready(timeoutMs, signal).then(() => endpoint));
+      dials.push(endpoint.channel.ready(timeoutMs, signal, maxMs).then(() => endpoint));
       const connected = await this.#firstOf(dials);
       if (connected !== null) return connected;
       if (signal?.aborted === true) break;

@@ -1,4 +1,5 @@
 import * as grpc from '@grpc/grpc-js';
+import { isResolving } from '../lib/names.js';
 import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
@@ -20,6 +21,8 @@ const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
 /** The call that asks why a channel has failed ends at once, unless this process is stalled. */
 const CONNECTION_ERROR_MS = 2_000;
+/** How often an attempt to connect checks whether it still waits for the lookup of its host. */
+const LOOKUP_POLL_MS = 250;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
   // The server limits the size of responses.
@@ -48,6 +51,7 @@ export interface ChannelSecurity {
 /** A gRPC connection to one endpoint. Connects at the first call. */
 export class GrpcChannel implements Channel {
   readonly #client: grpc.Client;
+  readonly #host: string;
   readonly #closed = new AbortController();
 
   /**
@@ -68,6 +72,7 @@ export class GrpcChannel implements Channel {
             allowed: { commonNames: [], hostnames: [] },
           })
         : grpc.credentials.createInsecure();
+    this.#host = host;
     this.#client = new grpc.Client(target, credentials, CHANNEL_OPTIONS);
   }
 
@@ -77,8 +82,9 @@ export class GrpcChannel implements Channel {
   }
 
   /** Rejects at the first failed attempt, or after `timeoutMs`. */
-  async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const deadline = Date.now() + timeoutMs;
+  async ready(timeoutMs: number, signal?: AbortSignal, maxMs = timeoutMs): Promise<void> {
+    let deadline = Date.now() + timeoutMs;
+    const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
     for (;;) {
       if (this.#closed.signal.aborted) throw aborted(this.endpoint, undefined);
       if (signal?.aborted === true) throw aborted(this.endpoint, signal);
@@ -88,14 +94,20 @@ export class GrpcChannel implements Channel {
       if (state === grpc.connectivityState.TRANSIENT_FAILURE) {
         throw this.#unreachable(await this.#connectionError());
       }
-      const isLate = await new Promise<boolean>((resolve) => {
-        const removeListener = signal && onAbort(signal, () => resolve(false));
-        channel.watchConnectivityState(state, deadline, (late) => {
+      const waitsForDns = isResolving(this.#host);
+      if (waitsForDns) deadline = Math.min(Date.now() + timeoutMs, lastDeadline);
+      if (Date.now() >= deadline) {
+        const reason = waitsForDns ? 'DNS does not answer' : `no connection within ${timeoutMs} ms`;
+        throw this.#unreachable(reason);
+      }
+      const wakeAt = Math.min(deadline, Date.now() + LOOKUP_POLL_MS);
+      await new Promise<void>((resolve) => {
+        const removeListener = signal && onAbort(signal, resolve);
+        channel.watchConnectivityState(state, wakeAt, () => {
           removeListener?.();
-          resolve(late !== undefined && !this.#closed.signal.aborted);
+          resolve();
         });
       });
-      if (isLate) throw this.#unreachable(`no connection within ${timeoutMs} ms`);
     }
   }
 

@@ -62,6 +62,11 @@ export async function resolveHost(host: string, signal?: AbortSignal): Promise<s
   return [...new Set(addresses)].sort((a, b) => isIP(a) - isIP(b));
 }
 
+/** Whether some caller of `resolveHost` is waiting for this host. */
+export function isResolving(host: string): boolean {
+  return lookups.has(`host ${host.toLowerCase()}`);
+}
+
 /** The SRV records of a name. Rejects if it has none. */
 export function resolveService(name: string): Promise<readonly SrvRecord[]> {
   return shared(`service ${name}`, undefined, async (cancel) => {

@@ -209,7 +209,7 @@ scenario('a command and an application exit while DNS is silent', PATIENT, async
     {},
     { program: [process.execPath] },
   );
-  const command = new Running(['--endpoints=member:2379', '--dial-timeout=500ms', 'get', 'k']);
+  const command = new Running(['--endpoints=member:2379', '--command-timeout=500ms', 'get', 'k']);
   assert.deepEqual(await Promise.all([application, command].map(exitCodeOf)), [0, 1]);
   assert.match(application.stdout, /CLIENT_UNREACHABLE|COORDINATION_/);
 });
@@ -310,6 +310,9 @@ scenario('a slow DNS server overrules a later one that denies the name', '', asy
   first.delayMs = 2_500;
   const member = replicas(t)('alone', ['--listen-client-urls=http://member:2379'], []);
   await writes(member, '127.0.0.9');
+  // As in etcdctl, only the timeout of the command limits the lookup.
+  const get = new Running(['--endpoints=member:2379', '--command-timeout=60s', 'get', 'k']);
+  assert.equal(await exitCodeOf(get), 0, get.stderr);
 });
 
 scenario('lookups do not use up file descriptors', KUBERNETES, async () => {
