@@ -30,7 +30,7 @@ async function contentOf({ clientPort }: Replica): Promise<Record<string, number
   const { kvs = [] } = await callOnce(clientPort, methods.range, { key: '\0', range_end: '\0' });
   const counts: Record<string, number> = {};
   for (const { key } of kvs as Decoded[]) {
-    const [prefix = ''] = String(key).split('/');
+    const [prefix = ''] = (key as Buffer).toString().split('/');
     counts[prefix] = (counts[prefix] ?? 0) + 1;
   }
   return counts;
