@@ -86,7 +86,7 @@ export function clusterOf(member: ReplicaMember): ClusterDescription {
   const { clusterId, memberId, commandVersion, ancestorAuthVersions } = member;
   const members = member.peersAndSelf();
   const removedIds = [...member.removedIds];
-  const { timeline, isLeaderless } = member.incarnations;
+  const { timeline, hasLeader } = member.incarnations;
   return {
     clusterId,
     memberId,
@@ -95,7 +95,7 @@ export function clusterOf(member: ReplicaMember): ClusterDescription {
     commandVersion,
     timeline,
     ancestorAuthVersions,
-    isLeaderless,
+    isLeaderless: !hasLeader,
   };
 }
 
@@ -156,16 +156,20 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
   const { consensus, memberId } = member;
   const log = new LimitedLog(parts.logger, () => clock.now());
   const found = new Map<bigint, PeerAddress>();
+  const listedAtStart = member.peersAndSelf();
   let unconfirmed = unconfirmedPeers(member, peerURLs);
   let mayBeLeftOver = parts.leavesOnStop === true;
   for (; !consensus.isStopped; await clock.sleep(PAUSE_MS)) {
     mayBeLeftOver &&= consensus.leaderId === null;
     const own = member.members().find(({ id }) => id === memberId);
     const isMoved = hasMoved({ id: memberId, peerURLs }, member.members());
-    if (consensus.leaderId !== null && !isMoved) {
-      if (own === undefined || found.size + unconfirmed.length === 0) continue;
+    // A peer that has recorded a new address, or was removed, needs no confirmation any more.
+    const unmoved = member.peersAndSelf().filter((peer) => !hasMoved(peer, listedAtStart));
+    const wasUnconfirmed = unconfirmed.length > 0;
+    unconfirmed = unconfirmed.filter(({ id }) => unmoved.some((peer) => peer.id === id));
+    if (consensus.leaderId !== null && !isMoved && !wasUnconfirmed) {
+      if (own === undefined || found.size === 0) continue;
       found.clear();
-      unconfirmed = [];
       onFound([]);
       continue;
     }
@@ -181,12 +185,17 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     }
     const leftOver = mayBeLeftOver && whyLeftOver(member, result);
     if (leftOver && consensus.leaderId === null) return member.leave(leftOver);
-    for (const { id, peerURLs, cluster } of result.answers) {
+    for (const { id, peerURLs, cluster, leaderId } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       if (hasRemoved(cluster, member)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
-      // A peer that has moved too may be another copy.
-      if (!hasMoved({ id, peerURLs }, cluster.members)) unconfirmed = [];
+      // A peer that has moved too may be another copy. But if it has a leader that this member
+      // does not reach, only the member list can show the way.
+      const knowsLeader =
+        leaderId !== 0n &&
+        consensus.leaderId === null &&
+        !hasMoved({ id, peerURLs }, cluster.members);
+      if (knowsLeader || !hasMoved({ id, peerURLs }, listedAtStart)) unconfirmed = [];
     }
     onFound([...unconfirmed.filter(({ id }) => !found.has(id)), ...found.values()]);
     if (unconfirmed.length > 0 && found.size === 0) {

@@ -27,6 +27,11 @@ export const DIVERGED_TIMEOUTS = 5;
  * @returns the first index at which the logs are known to have diverged, or null
  */
 export function findDivergence({ log, commitIndex }: Raft, other: LogSummary): LogIndex | null {
+  // This holds even if the histories do not overlap, because terms never fall along a log.
+  const latest = other.termHistory.at(-1);
+  if (latest && latest.index <= commitIndex && latest.term > log.termAt(commitIndex)!) {
+    return latest.index;
+  }
   const own = log.summary();
   const lastIndex = Math.min(own.lastIndex, other.lastIndex);
   const indexes = [...own.termHistory, ...other.termHistory]
@@ -61,8 +66,20 @@ export function findDivergentEntry(raft: Raft, args: AppendEntriesArgs): LogInde
 
 function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean {
   const { index } = theirs;
-  if (index < log.firstIndex || index > log.lastIndex) return false;
-  return cannotReplace(log.at(index), theirs, index <= commitIndex);
+  const term = log.termAt(index);
+  if (term === null) return false;
+  const checksum = log.checksumAt(index) || theirs.checksum;
+  return cannotReplace({ index, term, checksum }, theirs, index <= commitIndex);
+}
+
+/**
+ * On a leader: whether a follower has committed an entry that this leader lacks, or an entry of
+ * this term that it has not allowed to commit. The leader has then forgotten what it has sent.
+ */
+export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {
+  if (followerCommit <= leader.readIndex) return false;
+  const term = leader.log.termAt(followerCommit);
+  return term === null || term === leader.currentTerm;
 }
 
 /**
@@ -70,7 +87,7 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
  * is remembered, because later messages of the same leader need not show the divergence.
  *
  * @param divergedAt what this message shows
- * @throws DivergedError, see onDivergedPeer
+ * @throws DivergedError, see onDivergedCluster
  */
 export function rejectsLeader(
   raft: Raft,
@@ -86,7 +103,7 @@ export function rejectsLeader(
       'rejecting a leader whose log has diverged from the log of this member',
     );
   }
-  onDivergedPeer(raft, leaderId);
+  onDivergedCluster(raft, leaderId);
   return true;
 }
 
@@ -96,7 +113,7 @@ export function rejectsLeader(
  *
  * @throws DivergedError if this member has had no other leader for DIVERGED_TIMEOUTS
  */
-export function onDivergedPeer(raft: Raft, peer: MemberId): void {
+export function onDivergedCluster(raft: Raft, peer: MemberId): void {
   const now = raft.ports.clock.now();
   if (raft.leaderId === peer) raft.becomeFollower(raft.currentTerm, null);
   if (raft.hasActiveLeader()) return;

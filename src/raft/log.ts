@@ -118,8 +118,9 @@ export class RaftLog {
     return this.#entries[index - this.firstIndex]?.term ?? null;
   }
 
-  /** 0 when the log does not hold `index`. */
+  /** 0 when it is not known. */
   checksumAt(index: LogIndex): number {
+    if (index === this.#marker.index) return this.#marker.checksum ?? 0;
     return this.#entries[index - this.firstIndex]?.checksum ?? 0;
   }
 
@@ -133,7 +134,8 @@ export class RaftLog {
   markerAt(index: LogIndex): SnapshotMarker {
     const { termHistory } = this.summary(index);
     const configuration = this.configurationAt(index);
-    return { index, term: this.termAt(index)!, configuration, termHistory };
+    const checksum = this.checksumAt(index);
+    return { index, term: this.termAt(index)!, configuration, termHistory, checksum };
   }
 
   /** Whether a log that ends in (term, index) is at least as up-to-date as this one (§5.4.1). */

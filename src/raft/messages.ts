@@ -101,6 +101,8 @@ export interface SnapshotMarker {
   readonly configuration: Configuration;
   /** The part of `LogSummary.termHistory` through `index`. Absent if it is not known. */
   readonly termHistory?: readonly EntryId[];
+  /** The checksum of the entry at `index`. Absent or 0 if it is not known. */
+  readonly checksum?: number;
 }
 
 /** Limits the term history, which has up to two entries for each term with a leader. */

@@ -1,6 +1,6 @@
 import { MalformedMessageError } from '../rpc/wire.js';
 import { compactApplied } from './compaction.js';
-import { onDivergedPeer } from './divergence.js';
+import { onDivergedCluster } from './divergence.js';
 import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
 import { changeConfiguration, type ChangeRefusal } from './membership.js';
@@ -108,8 +108,8 @@ export class RaftNode {
    * Call it repeatedly while `peer` belongs to a working cluster whose log has diverged from the
    * log of this member. Consensus fails with DivergedError, unless it has a leader of its own.
    */
-  onDivergedPeer(peer: MemberId): void {
-    this.#raft.guard(() => onDivergedPeer(this.#raft, peer));
+  onDivergedCluster(peer: MemberId): void {
+    this.#raft.guard(() => onDivergedCluster(this.#raft, peer));
   }
 
   /** Removes the applied entries from the disk. After a restart, peers get a snapshot instead. */

@@ -170,7 +170,7 @@ export interface RaftPorts {
   ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
   /** Called whenever a peer rejects this leader because their logs have diverged. */
-  readonly onRejectedByPeer?: (peer: MemberId) => void;
+  readonly onFollowerDiverged?: (peer: MemberId) => void;
   /** Called whenever another configuration is in force. */
   readonly onConfiguration?: () => void;
   /**
@@ -208,14 +208,14 @@ export interface IncarnationCheck {
   /** The incarnation of this process. */
   readonly own: Incarnation;
   readonly timeline: Timeline;
-  readonly isLeaderless: boolean;
+  readonly hasLeader: boolean;
   /** The latest incarnation of `peer` that this member knows of. */
   latestOf(peer: MemberId): Incarnation | undefined;
   /** Whether `peer` is in the static list of a new cluster, and has not started in it yet. */
   isBootstrapping(peer: MemberId): boolean;
   /**
    * Called with what the peer has introduced itself with: its incarnation, the latest incarnation
-   * of this member that it knows of, its timeline, and whether it lacks a leader. This member may
+   * of this member that it knows of, its timeline, and whether it has a leader. This member may
    * stop if a later incarnation of it exists.
    *
    * @returns whether the connection may be used
@@ -225,7 +225,7 @@ export interface IncarnationCheck {
     incarnation: Incarnation,
     knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
-    isPeerLeaderless?: boolean,
+    peerHasLeader?: boolean,
   ): boolean;
 }
 

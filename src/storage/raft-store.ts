@@ -229,7 +229,7 @@ export class RaftStoreOnDisk implements RaftStore {
       index,
       term,
       configuration: configurationFrom(this.#state),
-      ...(isKnown && { termHistory: history.entries }),
+      ...(isKnown && { termHistory: history.entries, checksum: history.checksum }),
     };
     return { hardState, snapshot, entries };
   }
@@ -535,8 +535,12 @@ function stateOperation(state: Partial<LogState>): BatchOperation {
   return { key: STATE_KEY, value: seal(LogState.encode(state)) };
 }
 
-function historyOperation({ index, termHistory = [] }: SnapshotMarker): BatchOperation {
-  const record = TermHistory.encode({ snapshotIndex: index, entries: termHistory });
+function historyOperation({
+  index,
+  termHistory = [],
+  checksum = 0,
+}: SnapshotMarker): BatchOperation {
+  const record = TermHistory.encode({ snapshotIndex: index, entries: termHistory, checksum });
   return { key: HISTORY_KEY, value: seal(record) };
 }
 

@@ -31,7 +31,7 @@ export function introductionTo(
     isForEntries,
     timeline: incarnations.timeline,
     skipsVersion1: true,
-    isLeaderless: incarnations.isLeaderless,
+    hasLeader: incarnations.hasLeader,
   };
 }
 
@@ -83,13 +83,13 @@ export function mismatchOf(
  * member may stop if a later incarnation of it exists.
  */
 export function staleIncarnationOf(
-  { fromId, incarnation, knownIncarnation, timeline, isLeaderless }: Introduction,
+  { fromId, incarnation, knownIncarnation, timeline, hasLeader }: Introduction,
   { incarnations }: IntroducedMember,
 ): CallStatus | null {
   const isAccepted =
     incarnation &&
     timeline &&
-    incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline, isLeaderless);
+    incarnations.onIntroduction(fromId, incarnation, knownIncarnation, timeline, hasLeader);
   if (isAccepted) return null;
   return {
     code: Status.PERMISSION_DENIED,

@@ -221,7 +221,7 @@ function streamHandler(
       // The caller would stop, and learns neither the timeline nor the leader of this member.
       const { incarnations } = transport.options;
       const isCertain =
-        timeline && canBelieve(timeline, incarnations.timeline) && !incarnations.isLeaderless;
+        timeline && canBelieve(timeline, incarnations.timeline) && incarnations.hasLeader;
       const isDoubtful = rejection.message === REMOVED && !isCertain;
       stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
     };

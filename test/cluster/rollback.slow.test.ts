@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { cpSync, existsSync, renameSync, rmSync } from 'node:fs';
 import { join } from 'node:path';
+import type { TestContext } from 'node:test';
 import { raftkv } from '../cli/raftkv.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
@@ -51,6 +52,15 @@ async function rollBack(replicas: readonly Replica[]): Promise<void> {
     rmSync(replica.dataDir, { recursive: true });
     cpSync(snapshotPath(replica), replica.dataDir, { recursive: true });
   }
+}
+
+/** Clones the first replicas with their secret. The clones have their own `--join`. */
+async function cloneReplicas(t: TestContext, original: Replicas, count: number) {
+  const copy = await Replicas.prepare(t, FLAGS);
+  cpSync(join(original.directory, 'secret'), join(copy.directory, 'secret'));
+  const clones = (await copy.create(count)) as Three;
+  original.all.slice(0, count).forEach((one, place) => copyDisk(one, clones[place]?.dataDir));
+  return [copy, clones] as const;
 }
 
 async function restart(replicas: Replicas, restarted: readonly Replica[]): Promise<void> {
@@ -198,10 +208,7 @@ scenario(
 scenario('clones with their own --join never join the original', FLAGS, async (production, t) => {
   const [a, , stopped] = (await production.add(3)) as Three;
   await write(a, 'production', 30);
-  const staging = await Replicas.prepare(t, FLAGS);
-  cpSync(join(production.directory, 'secret'), join(staging.directory, 'secret'));
-  const clones = (await staging.create(3)) as Three;
-  production.all.forEach((replica, place) => copyDisk(replica, clones[place]?.dataDir));
+  const [staging, clones] = await cloneReplicas(t, production, 3);
   await stopped.terminate();
 
   for (const clone of clones) staging.start(clone);
@@ -216,6 +223,27 @@ scenario('clones with their own --join never join the original', FLAGS, async (p
   assert.equal((members as Decoded[]).length, 3);
   assert.equal([...production.all, ...clones].some(hasSetAside), false);
 });
+
+scenario(
+  'a majority of clones does not take over a member that was not cloned',
+  FLAGS,
+  async (production, t) => {
+    const [, , notCloned] = (await production.add(3)) as Three;
+    await Promise.all(production.all.map((replica) => replica.kill()));
+    const [staging, clones] = await cloneReplicas(t, production, 2);
+    await staging.run(clones);
+    await write(clones[0], 'staging', 30);
+
+    const reports = notCloned.log.split('no majority of the voters answers').length;
+    production.start(notCloned);
+    await notCloned.until(
+      'has found no majority',
+      () => notCloned.log.split('no majority of the voters answers').length > reports,
+    );
+    await production.run(production.all.slice(0, 2));
+    assert.deepEqual(await contentOf(notCloned), {});
+  },
+);
 
 scenario(
   'a majority with authentication ignores a repair by a member that has missed it',

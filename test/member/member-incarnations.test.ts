@@ -189,16 +189,16 @@ test('a published member without a leader stops only for a peer that has one', a
   const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
   const { incarnations, consensus } = member;
   RaftNode.inspect(Member.inspect(member).node).becomeFollower(consensus.term, null);
-  const claim = (isPeerLeaderless: boolean) =>
+  const claim = (peerHasLeader: boolean) =>
     incarnations.onIntroduction(
       2n,
       PEER,
       { number: 9, id: 99n },
       incarnations.timeline,
-      isPeerLeaderless,
+      peerHasLeader,
     );
-  assert.deepEqual([claim(true), member.isStopped], [false, false]);
-  assert.deepEqual([claim(false), member.isStopped], [false, true]);
+  assert.deepEqual([claim(false), member.isStopped], [false, false]);
+  assert.deepEqual([claim(true), member.isStopped], [false, true]);
 });
 
 test('a member stops when a copy of its data directory has published a later incarnation', async (t) => {

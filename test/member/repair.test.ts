@@ -3,7 +3,12 @@ import { readFile, rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../src/kv/alarms.js';
-import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
+import {
+  AuthOperation,
+  CommandKind,
+  encodeAuthCommand,
+  encodeCommand,
+} from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -18,7 +23,7 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { AuthRoleAddRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import {
   MemberStatus,
@@ -157,6 +162,26 @@ test('a repair prefers the log with the later term to a longer one', async () =>
   assert.match(await refusalBeside(5, 21), /^2 has later data/);
   assert.equal(await refusalBeside(4, 30), '');
   assert.equal(await refusalBeside(5, 20), '');
+});
+
+test('a repair records the users that the member had applied, not those in its log', async () => {
+  await withMember(async (disk) => {
+    const before = await openMemberDisk(options(OLD), disk);
+    const { version } = before.keySpace.kv.auth;
+    const request = encodeAuthCommand(
+      AuthOperation.roleAdd,
+      AuthRoleAddRequest.encode({ name: 'r' }),
+    );
+    const entry = makeEntry(4, 5, encodeCommand(CommandKind.auth, 1, 4, request));
+    await before.raftStore.save({ entries: [entry] });
+    await before.close();
+    await repair(disk, 'command');
+    const after = await openMemberDisk(options(NEW), disk);
+    const { auth, timeline } = after.keySpace.kv;
+    await after.close();
+    assert.ok(auth.version > version);
+    assert.deepEqual(timeline.ancestorAuthVersions, [version]);
+  });
 });
 
 test('a repair ends any change of the members that the log ends with', async () => {

@@ -29,7 +29,7 @@ export function secretOf(lines: readonly string[], isOptional = false): Promise<
 export const ANY_INCARNATION: IncarnationCheck = {
   own: { number: 1, id: 1n },
   timeline: { id: 1n, origin: 0n, isOpen: false, ancestors: [] },
-  isLeaderless: false,
+  hasLeader: true,
   latestOf: () => undefined,
   isBootstrapping: () => false,
   onIntroduction: () => true,

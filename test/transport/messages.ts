@@ -82,6 +82,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
         term: 5,
         configuration: { voters: [1n, 2n, 2n ** 64n - 1n], learners: [] },
         termHistory: [{ index: 29, term: 5, checksum: -7 }],
+        checksum: 11,
       },
       transferId: 3,
       offset: 1 << 20,

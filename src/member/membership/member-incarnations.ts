@@ -35,13 +35,13 @@ export class MemberIncarnations implements IncarnationCheck {
     private readonly context: MemberContext,
     /** Keeps the record beside term and vote: what is lost of one is lost of the other. */
     private readonly store: Pick<RaftStoreOnDisk, 'incarnations' | 'saveIncarnations'>,
-    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt' | 'onDivergedPeer'>,
+    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt' | 'onDivergedCluster'>,
     private readonly knownMembers: KnownMembers,
     private readonly memberTimeline: MemberTimeline,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
     /** Called when a peer knows a later incarnation of this member than the cluster does. */
-    private readonly onRejectedByPeer: (peer: bigint) => void,
+    private readonly onFollowerDiverged: (peer: bigint) => void,
   ) {
     const { random } = context;
     this.own = { number: store.incarnations.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
@@ -51,8 +51,8 @@ export class MemberIncarnations implements IncarnationCheck {
     return this.memberTimeline.own;
   }
 
-  get isLeaderless(): boolean {
-    return !this.context.consensus.hasActiveLeader();
+  get hasLeader(): boolean {
+    return this.context.consensus.hasActiveLeader();
   }
 
   /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
@@ -130,7 +130,7 @@ export class MemberIncarnations implements IncarnationCheck {
     incarnation: Incarnation,
     knownIncarnation: Incarnation | undefined,
     timeline: Timeline,
-    isPeerLeaderless = false,
+    peerHasLeader = false,
   ): boolean {
     const { consensus, logger } = this.context;
     const refuse = (message: string): boolean => {
@@ -143,13 +143,13 @@ export class MemberIncarnations implements IncarnationCheck {
     }
     if (isSuperseded(this.own, knownIncarnation)) {
       if (canBelieve(this.timeline, timeline)) {
-        this.#onLaterIncarnationClaimed(peer, isPeerLeaderless);
+        this.#onLaterIncarnationClaimed(peer, peerHasLeader);
       }
       return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestOf(peer))) {
       // If the peer keeps a leader, its cluster goes on without entries that this member has.
-      if (!isPeerLeaderless) this.node.onDivergedPeer(peer);
+      if (peerHasLeader) this.node.onDivergedCluster(peer);
       return refuse('refused a member, because a later incarnation of it is known');
     }
     return true;
@@ -160,10 +160,10 @@ export class MemberIncarnations implements IncarnationCheck {
    * stops only when the peer has a leader and it has none itself. Otherwise a single peer could
    * stop a working majority during an election. The peer repeats its claim with each connection.
    */
-  #onLaterIncarnationClaimed(peer: bigint, isPeerLeaderless: boolean): void {
+  #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs } = this.context;
-    if (this.isPublished) this.onRejectedByPeer(peer);
-    if (this.isPublished && (isPeerLeaderless || !this.isLeaderless)) return;
+    if (this.isPublished) this.onFollowerDiverged(peer);
+    if (this.isPublished && (this.hasLeader || !peerHasLeader)) return;
     this.node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
     void clock

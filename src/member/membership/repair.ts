@@ -155,13 +155,15 @@ async function beginTimeline(
   timelineId: bigint,
   { wallClock, logger }: RepairParts,
 ): Promise<number> {
+  // The caller was checked against these users. The entries that follow may not be committed.
+  const authVersion = keySpace.kv.auth.version;
   const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
   const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
 
   const revision = raisedRevision(kv.revision, wallClock(), logger);
   const { restores, id: parentId, ancestors, ancestorAuthVersions } = kv.timeline;
   const replaced = [
-    ...[...restores, parentId].map((id) => ({ id, authVersion: kv.auth.version })),
+    ...[...restores, parentId].map((id) => ({ id, authVersion })),
     ...ancestors.map((id, place) => ({ id, authVersion: ancestorAuthVersions[place] ?? 0 })),
   ]
     .filter(({ id }) => id !== 0n && id !== timelineId)
@@ -179,7 +181,7 @@ async function beginTimeline(
   const timeline = {
     timelineId,
     timelineAncestors: replaced.map(({ id }) => id),
-    ancestorAuthVersions: replaced.map(({ authVersion }) => authVersion),
+    ancestorAuthVersions: replaced.map((timeline) => timeline.authVersion),
     timelineRestores: [],
   };
   const changes = { revision, compactRevision: revision, ...timeline };

@@ -1,6 +1,11 @@
 import { formatId } from '../../lib/ids.js';
 import { quorumReached } from '../configuration.js';
-import { findDivergence, findDivergentEntry, rejectsLeader } from '../divergence.js';
+import {
+  findDivergence,
+  findDivergentEntry,
+  hasForgottenCommit,
+  rejectsLeader,
+} from '../divergence.js';
 import { announceableIndex, committedWithLeader } from '../follower-commit.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
@@ -133,7 +138,7 @@ async function appendEntriesTo(
   if (raft.stopped) return;
   if (args.entries.length > 0) progress.inflight--;
   // Such a peer counts as one that does not reply.
-  if (reply?.hasDiverged) return raft.ports.onRejectedByPeer?.(peer);
+  if (reply?.hasDiverged) return raft.ports.onFollowerDiverged?.(peer);
   if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
   if (reply) onAppendEntriesReply(raft, peer, args, reply, acknowledged);
   else onAppendEntriesLost(raft, peer, progress, args);
@@ -158,8 +163,8 @@ function onAppendEntriesReply(
   if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return;
   const progress = raft.progress.get(peer);
   if (!progress) return;
-  if (reply.commitIndex > raft.log.lastIndex) {
-    // The next leader either has these entries, or its term history shows the divergence.
+  if (hasForgottenCommit(raft, reply.commitIndex)) {
+    // The next leader either has these entries, or the peer rejects it.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -168,7 +173,9 @@ function onAppendEntriesReply(
     return;
   }
 
-  if (args.logSummary) progress.isLogCompared = true;
+  // The summary says nothing about entries that were appended after it.
+  if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex)
+    progress.isLogCompared = true;
   progress.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {

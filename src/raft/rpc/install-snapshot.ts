@@ -95,6 +95,7 @@ async function sendChunks(
 ): Promise<boolean> {
   const transferId = raft.ports.random.below(2 ** 32);
   const { termHistory } = raft.log.summary(snapshot.marker.index);
+  const checksum = raft.log.checksumAt(snapshot.marker.index);
   let offset = 0;
   let data = await snapshot.nextChunk();
   let following = await snapshot.nextChunk();
@@ -103,7 +104,7 @@ async function sendChunks(
     const args: InstallSnapshotArgs = {
       term,
       leaderId: raft.id,
-      snapshot: { ...snapshot.marker, termHistory },
+      snapshot: { ...snapshot.marker, termHistory, checksum },
       transferId,
       offset,
       data,

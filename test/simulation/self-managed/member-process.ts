@@ -71,7 +71,7 @@ export class MemberProcess extends Machine {
     if (from.cluster !== this.cluster) return false;
     const isConnected = this.#connections.get(from) === `${this.boot} ${from.boot}`;
     if (this.member.removedIds.has(from.id)) {
-      const isTold = from.#hasAddressOf(this) && !this.member.incarnations.isLeaderless;
+      const isTold = from.#hasAddressOf(this) && this.member.incarnations.hasLeader;
       if (isConnected || isTold) this.#tell(from, 'onRemoved');
       return false;
     }
