@@ -60,6 +60,14 @@ test('the same seed gives the same run to the microsecond, another seed a differ
   assert.notDeepEqual(first.slice(0, 100), other.slice(0, 100));
 });
 
+test('a run is the same under fake timers', async (t) => {
+  const expected = await eventfulRun(42);
+  // Jest replaces these functions too. Nothing calls what they receive.
+  t.mock.method(globalThis, 'queueMicrotask', () => undefined);
+  t.mock.timers.enable({ apis: ['setImmediate', 'setTimeout', 'setInterval', 'Date'] });
+  assert.deepEqual(await eventfulRun(42), expected);
+});
+
 test('time passes only when the test advances it', async () => {
   await using cluster = await testCluster();
   const before = cluster.now;

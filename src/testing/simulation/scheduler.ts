@@ -1,3 +1,4 @@
+import { MessageChannel } from 'node:worker_threads';
 import { asError } from '../../lib/errors.js';
 import type { SeededRandom } from './random.js';
 
@@ -37,11 +38,6 @@ export class Machine {
 
 /** More new events than this within one event are considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
-/**
- * Number of events after which Node's event loop continues, to report unhandled rejections and
- * receive signals.
- */
-const EVENTS_PER_TURN = 128;
 
 export interface SchedulerOptions {
   readonly random: SeededRandom;
@@ -142,32 +138,28 @@ export class Scheduler {
   run(limitMs: number, done: () => boolean = () => false): Promise<'done' | 'limit' | 'idle'> {
     if (this.#running) throw new Error('the scheduler is running already');
     this.#running = true;
+    // Each step is a message, which arrives after all continuations of the step before. Unlike
+    // setImmediate and nextTick, it also arrives under the fake timers of Jest and Vitest.
+    const { port1: sender, port2: receiver } = new MessageChannel();
     return new Promise<'done' | 'limit' | 'idle'>((resolve, reject) => {
       let last: SimEvent | null = null;
-      let turn = 0;
-      const finish = (outcome: 'done' | 'limit' | 'idle'): void => {
-        this.#running = false;
-        resolve(outcome);
-      };
-      const step = (): void => {
+      receiver.on('message', () => {
         try {
           if (last) this.afterEvent(last.machine);
           if (this.#failure) throw this.#failure;
-          if (done()) return finish('done');
+          if (done()) return resolve('done');
           last = this.#next(limitMs);
-          if (last === null) return finish(this.#heap.size === 0 ? 'idle' : 'limit');
+          if (last === null) return resolve(this.#heap.size === 0 ? 'idle' : 'limit');
           this.#happen(last);
+          sender.postMessage(null);
         } catch (error) {
-          this.#running = false;
           reject(asError(error));
-          return;
         }
-        // A nextTick callback that a microtask queues runs after all other microtasks, so after all
-        // continuations.
-        if (++turn % EVENTS_PER_TURN === 0) setImmediate(step);
-        else queueMicrotask(() => process.nextTick(step));
-      };
-      setImmediate(step);
+      });
+      sender.postMessage(null);
+    }).finally(() => {
+      this.#running = false;
+      receiver.close();
     });
   }
 
