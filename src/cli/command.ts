@@ -60,6 +60,8 @@ export type Format = (typeof FORMATS)[number];
 /** The global options. */
 export interface Globals {
   readonly endpoints: readonly string[];
+  /** The data directory of the embedded member that the command uses. It is the only endpoint. */
+  readonly embeddedDir: string | null;
   readonly dialTimeoutMs: number;
   readonly commandTimeoutMs: number;
   readonly format: Format;

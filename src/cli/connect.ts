@@ -1,4 +1,4 @@
-import type { RemoteClient } from '../client/remote-client.js';
+import type { ClusterClient } from '../client/cluster-client.js';
 import type { Answer } from '../client/types.js';
 import type { Coordinator } from '../coordination/index.js';
 import { RaftkvError } from '../lib/errors.js';
@@ -19,16 +19,9 @@ import { note, writeOut } from './stdio.js';
 /** Runs `work` with a client for the endpoints, and closes the client. */
 export async function withClient<T>(
   globals: Globals,
-  work: (client: RemoteClient) => Promise<T>,
+  work: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
-  const { RemoteClient } = await import('../client/remote-client.js');
-  if (globals.tls) {
-    // Report invalid certificate files before connecting.
-    const { sourceOf } = await import('../client/tls-options.js');
-    await sourceOf(globals.tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
-  }
-  const { endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs } = globals;
-  const client = new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
+  const client = await createClient(globals);
   try {
     return await work(client);
   } finally {
@@ -36,11 +29,27 @@ export async function withClient<T>(
   }
 }
 
+async function createClient(globals: Globals): Promise<ClusterClient> {
+  const { endpoints, embeddedDir, tls, auth, dialTimeoutMs, commandTimeoutMs } = globals;
+  // A command can also ask the client URLs of other members.
+  if (embeddedDir !== null && endpoints.includes(embeddedDir)) {
+    const { localClient } = await import('../embed/local-client.js');
+    return localClient(embeddedDir, { dialTimeoutMs, commandTimeoutMs });
+  }
+  const { RemoteClient } = await import('../client/remote-client.js');
+  if (tls) {
+    // Report invalid certificate files before connecting.
+    const { sourceOf } = await import('../client/tls-options.js');
+    await sourceOf(tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
+  }
+  return new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
+}
+
 /** Runs `work` with a client for each endpoint. */
 export function withEndpoint<T>(
   globals: Globals,
   endpoint: string,
-  work: (client: RemoteClient) => Promise<T>,
+  work: (client: ClusterClient) => Promise<T>,
 ): Promise<T> {
   return withClient({ ...globals, endpoints: [endpoint] }, work);
 }
@@ -50,7 +59,7 @@ export function withEndpoint<T>(
  */
 export function withLongRunningClient<T>(
   globals: Globals,
-  work: (client: RemoteClient) => Promise<T>,
+  work: (client: ClusterClient) => Promise<T>,
   signal?: AbortSignal,
 ): Promise<T> {
   return withClient(globals, async (client) => {
@@ -72,9 +81,9 @@ export function withLongRunningClient<T>(
 export async function withCoordinator<T>(
   globals: Globals,
   ending: AbortSignal,
-  work: (coordinator: Coordinator, client: RemoteClient) => Promise<T>,
+  work: (coordinator: Coordinator, client: ClusterClient) => Promise<T>,
 ): Promise<T> {
-  const coordinate = async (client: RemoteClient): Promise<T> => {
+  const coordinate = async (client: ClusterClient): Promise<T> => {
     const { createCoordinator } = await import('../coordination/coordinator.js');
     const coordinator = createCoordinator({ client, defaultTimeoutMs: globals.commandTimeoutMs });
     return work(coordinator, client).finally(() => coordinator.close());
@@ -99,13 +108,13 @@ interface RequestCommand<
   /** The fields of the request. Default: none. */
   request?(
     call: Invocation<Declared>,
-    client: RemoteClient,
+    client: ClusterClient,
   ): Input<Request> | Promise<Input<Request>>;
   /** What -w simple and -w table print. A text gets a line feed. */
   simple(
     response: Answer<Response>,
     call: Invocation<Declared>,
-    client: RemoteClient,
+    client: ClusterClient,
   ): string | Output | Promise<Output>;
   /** What -w json prints, unless it is the message. */
   json?(response: Answer<Response>): unknown;

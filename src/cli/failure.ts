@@ -55,6 +55,7 @@ const ADVICE: ReadonlyMap<string, string> = new Map([
 /** How the client that has failed was configured. */
 interface ClientGlobals {
   readonly endpoints: readonly string[];
+  readonly embeddedDir: string | null;
   readonly auth?: object | undefined;
 }
 
@@ -98,6 +99,7 @@ function explainCall(failure: ClientError, globals?: ClientGlobals): string {
   const { message, endpoint } = failure;
   switch (failure.code) {
     case 'CLIENT_UNREACHABLE':
+      if (globals?.embeddedDir) return message;
       if (/certificate/.test(message)) {
         return `${message}; see --cert-dir, or --cacert, --cert and --key`;
       }
@@ -105,7 +107,7 @@ function explainCall(failure: ClientError, globals?: ClientGlobals): string {
       if (/--listen-client-urls|TLS/.test(message)) return message;
       return (
         `${message}; check that a member is running there, add other members to --endpoints, ` +
-        `or start a cluster with \`raftkv dev\``
+        'use --embedded for the member of an application, or start a cluster with `raftkv dev`'
       );
     case 'CLIENT_TIMEOUT':
       return (
@@ -135,7 +137,7 @@ function explainCall(failure: ClientError, globals?: ClientGlobals): string {
 function unavailableAdvice({ reason }: ClientError, globals: ClientGlobals | undefined): string {
   const login =
     reason === 'NO_LEADER' && globals?.auth !== undefined ? '; a login needs a leader' : '';
-  // The client has already tried all endpoints.
-  const more = (globals?.endpoints.length ?? 1) > 1 ? '' : ', or add more members to --endpoints';
+  const hasTriedAll = (globals?.endpoints.length ?? 1) > 1 || Boolean(globals?.embeddedDir);
+  const more = hasTriedAll ? '' : ', or add more members to --endpoints';
   return `${login}; try \`raftkv status\`${more}`;
 }

@@ -1,5 +1,6 @@
 import { filesIn } from '../tls/certificate-folder.js';
 import { type Format, FORMATS, type Globals } from './command.js';
+import { embeddedFlags } from './embedded.js';
 import { ExitCode, Failure } from './failure.js';
 import { duration, type Flags, parsed, readFlags, toggle, value, type Values } from './flags.js';
 import { readLogin } from './stdio.js';
@@ -40,6 +41,7 @@ export const globalFlags = {
 /** Also with the global flags of etcdctl that have no effect. */
 export const acceptedFlags: Flags = {
   ...globalFlags,
+  ...embeddedFlags,
   'keepalive-time': value(''),
   'keepalive-timeout': value(''),
   'max-request-bytes': value(''),
@@ -52,23 +54,30 @@ type GlobalValues = Values<typeof globalFlags>;
 /**
  * Reads each global flag from the command line, else from the environment, else its default.
  * @param isForServer --discovery-srv and its variable belong to `raftkv server`
+ * @param embeddedDir replaces the endpoints, the certificates and the user
  * @throws Failure
  */
 export async function readGlobals(
   given: ReadonlyMap<string, string>,
   isForServer: boolean,
+  embeddedDir: string | null = null,
 ): Promise<Globals> {
   const variables = readVariables();
   if (isForServer) variables.delete('discovery-srv');
   const flags = readFlags(globalFlags, new Map([...withFiles(variables), ...withFiles(given)]));
-  const discovered = flags['discovery-srv'] === '' ? [] : await discover(flags);
-  const token = flags['auth-jwt-token'];
-  return {
-    endpoints: discovered.length > 0 ? discovered : flags.endpoints,
+  const common = {
+    embeddedDir,
     dialTimeoutMs: flags['dial-timeout'],
     commandTimeoutMs: flags['command-timeout'],
     format: flags['write-out'],
     hex: flags.hex,
+  };
+  if (embeddedDir !== null) return { ...common, endpoints: [embeddedDir], tls: null };
+  const discovered = flags['discovery-srv'] === '' ? [] : await discover(flags);
+  const token = flags['auth-jwt-token'];
+  return {
+    ...common,
+    endpoints: discovered.length > 0 ? discovered : flags.endpoints,
     tls: readTls(flags),
     auth: token === '' ? await readLogin(flags.user, flags.password) : { token },
   };

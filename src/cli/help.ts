@@ -4,6 +4,7 @@ import { boolean } from '../config/option.js';
 import { options } from '../config/options.js';
 import { type Command, nameOf } from './command.js';
 import { commands } from './commands/index.js';
+import { embeddedFlags } from './embedded.js';
 import { badArguments } from './failure.js';
 import { globalFlags } from './globals.js';
 import { writeOut } from './stdio.js';
@@ -43,7 +44,9 @@ export async function showHelp(argv: readonly string[]): Promise<void> {
     .group(
       Object.keys(globalFlags),
       'Global flags, also as environment variables (RAFTKV_ENDPOINTS for --endpoints):',
-    );
+    )
+    .options(embeddedFlags)
+    .group(Object.keys(embeddedFlags), 'Global flags for an embedded member on this machine:');
   await writeOut([`${await screen.getHelp()}\n`]);
 }
 
@@ -130,6 +133,7 @@ function completedFlags({ flags, hasServerFlags }: Command): Record<string, Opti
   );
   const all: Record<string, Options> = {
     ...globalFlags,
+    ...embeddedFlags,
     ...(hasServerFlags && ofServer),
     ...flags,
   };

@@ -1,6 +1,7 @@
 import { didYouMean } from '../config/names.js';
 import { type Command, type Globals, nameOf } from './command.js';
 import { commands } from './commands/index.js';
+import { selectEmbedded } from './embedded.js';
 import { badArguments, commandError, ExitCode, explain, Failure } from './failure.js';
 import { acceptedFlags, readGlobals } from './globals.js';
 import { parseCommandLine } from './parse.js';
@@ -44,12 +45,14 @@ async function run(argv: readonly string[]): Promise<number> {
   const own = words.slice(nameOf(command).split(' ').length);
   const { maxOwnArgs, hasServerFlags = false } = command;
   const server = hasServerFlags ? await import('../config/flags.js') : undefined;
-  const line = parseCommandLine(own, {
+  const after = parseCommandLine(own, {
     flags: { ...acceptedFlags, ...command.flags },
     maxOwnArgs,
     isServerBoolean: server?.isBooleanFlag,
   });
-  const globals = await readGlobals(new Map([...before.given, ...line.given]), hasServerFlags);
+  const given = new Map([...before.given, ...after.given]);
+  const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });
+  const globals = await readGlobals(given, hasServerFlags, embeddedDir);
   checkArguments(command, line.args);
   if (globals.format === 'table' && command.hasTable !== true) {
     throw new Failure(

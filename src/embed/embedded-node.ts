@@ -14,14 +14,14 @@ import {
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
-import { silentLogger } from '../lib/logger.js';
+import { LOGGER, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { is, optionsCheck, rule, type Rules } from '../lib/options.js';
+import { is, optionsCheck, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
 import { nodeConfig, type NodeOptions } from './node-options.js';
-import { TRANSFER_LEADERSHIP } from './protocol.js';
+import { METRICS, TRANSFER_LEADERSHIP } from './protocol.js';
 import { shareNode } from './shared-nodes.js';
 import type { LeaderChange, MembershipChange, NodeStatus, RepairPlan } from './status.js';
 import { temporaryDirectory } from './temporary-directory.js';
@@ -74,14 +74,8 @@ const checkOptions = optionsCheck((problem) => new ConfigError(problem));
 
 const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
-/** A method that is missing would throw in an event of the thread, and end the process. */
-const LOGGER = rule('an object with debug, info, warn, error, fatal and child', (value) =>
-  Object.keys(silentLogger).every(
-    (method) => typeof (Object(value) as Record<string, unknown>)[method] === 'function',
-  ),
-);
-
 const READY_TIMEOUT_MS = 30_000;
+const METRICS_TIMEOUT_MS = 5_000;
 /** How long a call waits for a takeover, unless its own timeout is shorter. */
 const TAKEOVER_TIMEOUT_MS = 60_000;
 
@@ -202,23 +196,26 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
+   * Returns the metrics of the member in the text format of Prometheus, for the application's own
+   * endpoint. Metrics of the process are not included, so they do not collide with those of the
+   * application. It needs no leader.
+   *
+   * @throws NodeError NODE_CLOSED or NODE_FAILED; ClientError while another process takes the
+   *   member over, or if the member does not answer within 5 seconds
+   */
+  metrics(): Promise<string> {
+    return this.#ask(METRICS, '', METRICS_TIMEOUT_MS);
+  }
+
+  /**
    * Transfers the leadership and resolves when this member is not the leader any more.
    * @param target id or name of a member. Default: the member with the most complete log
    * @throws MemberError MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE or MEMBER_TIMEOUT; NodeError
    *   NODE_CLOSED or NODE_FAILED; ClientError while another process takes the member over
    */
   async transferLeadership(target = ''): Promise<void> {
-    const { signal } = this.#stopped;
-    const options = { endpoint: this.name, clock: this.#clock };
-    const call = { path: TRANSFER_LEADERSHIP, timeoutMs: Infinity, signal };
-    const response = await new LinkChannel(this.#link, options)
-      .unary(call, Buffer.from(target))
-      .catch((thrown: unknown) => {
-        signal.throwIfAborted();
-        if (!(thrown instanceof ChannelError)) throw thrown;
-        throw fromStatus(thrown.status, thrown.message, this.name, true);
-      });
-    const failure = JSON.parse(response.toString()) as PackedError | null;
+    const response = await this.#ask(TRANSFER_LEADERSHIP, target, Infinity);
+    const failure = JSON.parse(response) as PackedError | null;
     if (failure !== null) throw unpackError(failure);
   }
 
@@ -263,6 +260,19 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /** The same as {@link close}, for `await using`. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
+  }
+
+  /** Calls one of the methods that the member offers only to its nodes. */
+  async #ask(path: string, request: string, timeoutMs: number): Promise<string> {
+    const { signal } = this.#stopped;
+    const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });
+    try {
+      return (await channel.unary({ path, timeoutMs, signal }, Buffer.from(request))).toString();
+    } catch (thrown) {
+      signal.throwIfAborted();
+      if (!(thrown instanceof ChannelError)) throw thrown;
+      throw fromStatus(thrown.status, thrown.message, this.name, path !== METRICS);
+    }
   }
 
   #onChange(): void {
@@ -357,8 +367,9 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
  *   does not answer for 15 seconds; or the reason of `signal`
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
-  const { logger = warningLogger(), signal, ...given } = options;
-  checkOptions('startNode', { logger, signal }, { logger: LOGGER, signal: is.signal });
+  const { logger: output = warningLogger(), signal, ...given } = options;
+  checkOptions('startNode', { logger: output, signal }, { logger: LOGGER, signal: is.signal });
+  const logger = toLogger(output);
   const { config } = nodeConfig(given);
   signal?.throwIfAborted();
   const isTemporary = given.dataDir === undefined;

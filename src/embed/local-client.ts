@@ -1,7 +1,7 @@
 /* Lets a command reach an embedded member on this machine, which may have no client port. */
 import { readdir } from 'node:fs/promises';
 import { join } from 'node:path';
-import { ClusterClient } from '../client/cluster-client.js';
+import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
 import { type Link, LinkChannel } from './link-channel.js';
@@ -9,60 +9,93 @@ import { MemberConnection } from './member-connection.js';
 import { connectPrivately, memberSocket } from './member-socket.js';
 import { temporaryDirectories } from './temporary-directory.js';
 
-/**
- * Runs `work` with a client that has all permissions. Unlike a node, it never starts a member.
- *
- * @param dataDir null: that of the only member without `dataDir` that this user runs
- * @param timeoutMs how long to wait until the member accepts calls
- * @throws ConfigError
- */
-export async function withEmbeddedMember<T>(
-  dataDir: string | null,
-  timeoutMs: number,
-  work: (client: ClusterClient) => Promise<T>,
-): Promise<T> {
-  const endpoint = dataDir ?? (await onlyTemporaryMember());
-  const socket = await connectPrivately(memberSocket(endpoint));
-  const clock = new SystemClock();
-  const connection = await new Promise<MemberConnection | null>((resolve, reject) => {
-    if (socket === null) return resolve(null);
-    const timer = setTimeout(() => {
-      const text =
-        `the replica in ${endpoint} is no member after ${timeoutMs} ms. ` +
-        'If its log says "waiting to join a cluster", use another replica that has data';
-      reject(new ConfigError(text));
-      socket.destroy();
-    }, timeoutMs);
-    const opened: MemberConnection = new MemberConnection(socket, clock, ({ kind }) => {
-      if (kind === 'state') settle(opened);
-    });
-    const settle = (outcome: MemberConnection | null): void => {
-      clearTimeout(timer);
-      resolve(outcome);
-    };
-    void opened.closed.then(() => settle(null));
-  });
-  if (connection === null) {
-    throw new ConfigError(`no application of this user runs a member in ${endpoint}`);
-  }
-  const link: Link = { connection, isOver: true, until: () => Promise.resolve() };
-  const client = new ClusterClient([new LinkChannel(link, { endpoint, clock })]);
-  void connection.closed.then(() => client.close());
-  return work(client).finally(() => connection.close());
+/** The interval at which a call checks whether the member accepts calls. */
+const POLL_MS = 5;
+
+const NOT_RUNNING = 'no application of this user runs a member there';
+const SILENT = 'the process that runs the member does not answer; it may be suspended';
+const NOT_JOINED =
+  'the replica is not a member yet; if its log says "waiting to join a cluster", ' +
+  'use another replica that has data';
+
+/** Creates a client with all permissions for the member in `dataDir`. */
+export function localClient(dataDir: string, options: ClusterClientOptions): ClusterClient {
+  const link = new LocalLink(dataDir);
+  const onClosed = () => link.close();
+  const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock, onClosed });
+  return new ClusterClient([channel], options);
 }
 
-async function onlyTemporaryMember(): Promise<string> {
+/**
+ * Connects whenever a call needs the member, so watches and locks outlast a restart of the
+ * application. Unlike the link of a node, it never starts a member.
+ */
+class LocalLink implements Link {
+  readonly clock = new SystemClock();
+  obstacle = NOT_RUNNING;
+  isOver = false;
+  #connection: MemberConnection | null = null;
+  #dialing: Promise<void> | null = null;
+
+  constructor(private readonly dataDir: string) {}
+
+  get connection(): MemberConnection | null {
+    return this.#connection?.acceptsCalls ? this.#connection : null;
+  }
+
+  /** Also resolves if nobody listens, just as a refused connection fails at once. */
+  async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
+    const deadline = this.clock.now() + timeoutMs;
+    if (this.#connection === null) {
+      await (this.#dialing ??= this.#dial().finally(() => (this.#dialing = null)));
+    }
+    while (this.#connection && !isDone() && !signal?.aborted && this.clock.now() < deadline) {
+      await this.clock.sleep(POLL_MS, signal);
+    }
+  }
+
+  close(): void {
+    this.isOver = true;
+    this.#connection?.close();
+  }
+
+  async #dial(): Promise<void> {
+    const socket = await connectPrivately(memberSocket(this.dataDir));
+    if (socket === null || this.isOver) return void socket?.destroy();
+    this.obstacle = SILENT;
+    this.#connection = new MemberConnection(socket, this.clock, ({ kind }) => {
+      this.obstacle = kind === 'hello' ? NOT_JOINED : 'the member is stopping';
+    });
+    this.#connection.announceCommand();
+    void this.#connection.closed.then(() => {
+      this.#connection = null;
+      this.obstacle = NOT_RUNNING;
+    });
+  }
+}
+
+/** Whether an application of this user runs a member in `dataDir`. */
+export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
+  const socket = await connectPrivately(memberSocket(dataDir));
+  socket?.destroy();
+  return socket !== null;
+}
+
+/**
+ * The directory of the only member without `dataDir` that this user runs.
+ * @throws ConfigError if there is none, or several
+ */
+export async function findTemporaryMember(): Promise<string> {
   const parent = temporaryDirectories();
   const running: string[] = [];
   for (const name of await readdir(parent).catch(() => [])) {
-    const socket = await connectPrivately(memberSocket(join(parent, name)));
-    socket?.destroy();
-    if (socket !== null) running.push(join(parent, name));
+    if (await hasEmbeddedMember(join(parent, name))) running.push(join(parent, name));
   }
   if (running.length === 1) return running[0] as string;
   throw new ConfigError(
     running.length === 0
-      ? `no member runs in ${parent}; use the user and TMPDIR of the application, or --data-dir`
+      ? `no member runs in ${parent}; use the user and TMPDIR of the application, ` +
+          'or add --data-dir if it has a dataDir'
       : `several members run; select one with --data-dir: ${running.join(', ')}`,
   );
 }

@@ -84,6 +84,11 @@ export class MemberConnection {
     this.#frames.send(NO_CALL, { kind: 'closing' });
   }
 
+  /** Tells the member that this process will not start it again after a stop. */
+  announceCommand(): void {
+    this.#frames.send(NO_CALL, { kind: 'command' });
+  }
+
   close(): void {
     this.#phase = 'over';
     this.#frames.close();

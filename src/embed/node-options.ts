@@ -4,7 +4,7 @@ import { didYouMean } from '../config/names.js';
 import { type OptionKey, optionKeys, type OptionValues } from '../config/options.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import type { HostPort } from '../config/urls.js';
-import type { Logger } from '../lib/logger.js';
+import type { ConsoleLogger, Logger } from '../lib/logger.js';
 
 /**
  * Options of `raftkv server` that startNode does not have: they concern only the program, or have
@@ -102,10 +102,10 @@ export interface NodeOptions extends ServerOptions {
   /** URLs to listen on for other clients. Default: none. */
   readonly listenClientUrls?: readonly string[];
   /**
-   * A pino logger or a compatible object. Default: errors and important warnings go to
-   * `process.emitWarning`, and other lines are discarded.
+   * A pino logger, `console`, or an object like one of them. Default: errors and important
+   * warnings go to `process.emitWarning`.
    */
-  readonly logger?: Logger;
+  readonly logger?: Logger | ConsoleLogger;
   /** Cancels the start, or closes the node after the start. */
   readonly signal?: AbortSignal;
 }

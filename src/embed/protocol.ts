@@ -25,6 +25,9 @@ export const NO_CALL = 0;
  */
 export const TRANSFER_LEADERSHIP = '/raftkv.Node/TransferLeadership';
 
+/** Another such method. The request is empty, and the response is the text of the metrics. */
+export const METRICS = '/raftkv.Node/Metrics';
+
 /** Starts a call. The body of a unary call is its request. */
 export interface CallHead {
   readonly kind: 'unary' | 'stream';
@@ -40,6 +43,8 @@ export interface CallHead {
 export type NodeHead =
   | CallHead
   | { readonly kind: 'halfClose' | 'cancel' }
+  /** The sender is a command of `raftkv`, which never takes the member over. 0.2.0 ignores it. */
+  | { readonly kind: 'command' }
   /** The node closes its coordinators, and will then disconnect. */
   | { readonly kind: 'closing' }
   /** The answer to `stopping`: the node has no unary calls left, and starts no more calls. */

@@ -1,4 +1,5 @@
 import { performance } from 'node:perf_hooks';
+import { rule } from './options.js';
 
 /**
  * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases; values
@@ -17,6 +18,48 @@ export interface Logger {
   fatal(fields: object, message: string): void;
   /** Returns a logger that adds these fields to each line. */
   child(bindings: Record<string, unknown>): Logger;
+}
+
+/**
+ * A logger that takes the message first, such as `console`. It receives no debug lines, because
+ * `console` has no level that could hide them.
+ */
+export interface ConsoleLogger {
+  /** Normal events, such as a new leader. */
+  info(message: string, fields: object): void;
+  /** A problem with which the member continues. */
+  warn(message: string, fields: object): void;
+  /** A failure that needs attention. */
+  error(message: string, fields: object): void;
+}
+
+function hasMethods(value: unknown, names: readonly string[]): boolean {
+  const methods = Object(value) as Record<string, unknown>;
+  return names.every((name) => typeof methods[name] === 'function');
+}
+
+/** The rule for an option `logger`. A missing method would throw later, and end the process. */
+export const LOGGER = rule('console, a pino logger, or an object like one of them', (value) =>
+  hasMethods(value, ['info', 'warn', 'error']),
+);
+
+/** Converts the value of an option `logger`. It is like pino if it has all methods of Logger. */
+export function toLogger(given: Logger | ConsoleLogger): Logger {
+  const isLikePino = hasMethods(given, Object.keys(silentLogger));
+  return isLikePino ? (given as Logger) : wrapConsole(given as ConsoleLogger, {});
+}
+
+function wrapConsole(output: ConsoleLogger, bindings: object): Logger {
+  const at = (level: keyof ConsoleLogger) => (fields: object, message: string) =>
+    output[level](message, { ...bindings, ...fields });
+  return {
+    debug() {},
+    info: at('info'),
+    warn: at('warn'),
+    error: at('error'),
+    fatal: at('error'),
+    child: (more) => wrapConsole(output, { ...bindings, ...more }),
+  };
 }
 
 /** Discards everything. For embedded members without a logger, and for tests. */

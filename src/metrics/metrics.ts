@@ -73,7 +73,7 @@ function withoutLagTimer(text: string): string {
 }
 
 /** The metrics without those of the process. */
-async function memberMetrics(sources: MetricsSources): Promise<string> {
+export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
   const [status, meters] = [member.status(), member.meters()];
   // The next request shows the result. Requests that waited for it would all resume in one turn.

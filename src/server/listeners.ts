@@ -39,6 +39,8 @@ export interface ClientListeners {
   readonly clientUrls: readonly string[];
   /** Empty unless `--listen-client-http-urls` is set. */
   readonly httpUrls: readonly string[];
+  /** The metrics of the member without those of the process, also if it has no port. */
+  readonly metrics: () => Promise<string>;
   /** Closes the client connections, so that clients use another member. Metrics stay available. */
   readonly disconnectClients: () => Promise<unknown>;
 }
@@ -56,20 +58,25 @@ export async function openClientListeners(
 ): Promise<ClientListeners> {
   const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
   const { member, tables, tls, logger, budget, serving } = parts;
-  if (clientSideUrls(config).length === 0) {
-    return { clientUrls: [], httpUrls: [], disconnectClients: () => Promise.resolve() };
-  }
+  const calls = new CallMeters(config.metrics === 'extensive');
+  const limits = connectionLimits();
+  const connections = new ConnectionBudget(limits.clients);
+  const health = { successes: 0, failures: 0 };
+  const sources = { ...parts, calls, connections, health };
+  const withoutPorts: ClientListeners = {
+    clientUrls: [],
+    httpUrls: [],
+    metrics: async () => (await import('../metrics/metrics.js')).memberMetrics(sources),
+    disconnectClients: () => Promise.resolve(),
+  };
+  if (clientSideUrls(config).length === 0) return withoutPorts;
 
   const [{ metricsPage }, { Gateway }, { consolePages }] = await Promise.all([
     import('../metrics/metrics.js'),
     import('../api/gateway/gateway.js'),
     import('../api/http/console.js'),
   ]);
-  const calls = new CallMeters(config.metrics === 'extensive');
-  const limits = connectionLimits();
-  const connections = new ConnectionBudget(limits.clients);
-  const health = { successes: 0, failures: 0 };
-  const metrics = metricsPage({ ...parts, calls, connections, health });
+  const metrics = metricsPage(sources);
   const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
 
   const metricsServer = await listenForHttp({
@@ -121,6 +128,7 @@ export async function openClientListeners(
     Promise.all([server.close(shutdownGraceMs), pagesServer.close(shutdownGraceMs)]);
   onOpened(disconnectClients);
   return {
+    ...withoutPorts,
     clientUrls: server.addresses,
     httpUrls: pagesServer.addresses,
     disconnectClients,

@@ -53,8 +53,10 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     budget,
   };
   await startup.waiting.closeProbes();
-  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
-    resources.add(close),
+  const { disconnectClients, metrics, ...urls } = await openClientListeners(
+    config,
+    parts,
+    (close) => resources.add(close),
   );
   resources.add(() => backups?.stop());
   // A cluster that returns from an earlier backup would have no users.
@@ -65,7 +67,7 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { services, ready, urls };
+  return { services, ready, metrics, urls };
 }
 
 /**

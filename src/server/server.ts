@@ -47,6 +47,8 @@ export interface Server {
    * Never resolves after `stop`.
    */
   readonly ready: Promise<void>;
+  /** The metrics of the member without those of the process, in the text format of Prometheus. */
+  readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
   readonly reaches: (peer: MemberId) => boolean;
   /** Reopens the audit log, after it was rotated. */
@@ -98,6 +100,7 @@ export async function startServer(
     get ready() {
       return life.current.ready;
     },
+    metrics: () => life.current.metrics(),
     reaches: (peer) => life.current.reaches(peer),
     reopenFiles: () => life.current.reopenFiles(),
     stop: () => life.stop(),
@@ -153,7 +156,7 @@ async function start(given: Startup): Promise<Server> {
   const data = await openData(startup).catch(onDamage);
   const running = await startMember(startup, data).catch(onDamage);
   const { member, peers, peerUrls } = running;
-  const { services, ready, urls } = await serveClients(startup, data, running);
+  const { services, ready, metrics, urls } = await serveClients(startup, data, running);
   resources.add(() => member.handOver());
   resources.add(() => services.health.setServing(false));
   signal?.throwIfAborted();
@@ -166,6 +169,7 @@ async function start(given: Startup): Promise<Server> {
     ...urls,
     peerUrls,
     ready,
+    metrics,
     reaches: (peer) => peers.meters.of(peer).isActive,
     reopenFiles: () => data.audit?.reopen(),
     stop: () => (stopping ??= resources.close()),

@@ -216,8 +216,8 @@ test('raftkv repair gives up at a replica that waits to join', async () => {
     return ended;
   });
   await until('the replica listens', () => existsSync(memberSocket(dataDir)));
-  const line = ['repair', `--data-dir=${dataDir}`, '--yes', '--command-timeout=200ms'];
+  const line = ['repair', `--data-dir=${dataDir}`, '--yes', '--dial-timeout=1s'];
   const { code, stderr } = await raftkv(line);
   assert.equal(code, 1);
-  assert.match(stderr, /is no member after 200 ms.*use another replica/);
+  assert.match(stderr, /is not a member yet.*use another replica/);
 });

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
+import { Console } from 'node:console';
 import { readdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { PassThrough } from 'node:stream';
 import { afterEach, test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import type { Lock } from '../../src/coordination/index.js';
@@ -82,8 +84,30 @@ test('rejects options that are unknown or do not fit together', () => {
 
 test('rejects a logger or a signal that is none', async () => {
   const invalid = (message: RegExp) => ({ code: 'CONFIG_INVALID', message });
-  await assert.rejects(start({ logger: console as never }), invalid(/logger .* fatal and child/));
+  await assert.rejects(start({ logger: {} as never }), invalid(/logger .* must be console, /));
   await assert.rejects(start({ signal: new AbortController() as never }), invalid(/AbortSignal/));
+});
+
+test('logs to a console, with the message first and without debug lines', async () => {
+  const output = new PassThrough({ encoding: 'utf8' });
+  const logger = new Console(output);
+  logger.debug = () => assert.fail('a console has no level that could hide this line');
+  const node = await start({ logger });
+  await node.ready();
+  await node.close();
+  assert.match(output.read() as string, /^became leader {\s+component: 'raft',/m);
+});
+
+test('a node without a port returns the metrics of its member, and none of the process', async () => {
+  const node = await start();
+  await node.ready();
+  await node.coordinator().put('a', 'b');
+  const text = await node.metrics();
+  assert.match(text, /^etcd_server_has_leader 1$/m);
+  assert.match(text, /^etcd_mvcc_put_total 1$/m);
+  assert.doesNotMatch(text, /^(process|nodejs)_/m);
+  await node.close();
+  await assert.rejects(node.metrics(), { code: 'NODE_CLOSED' });
 });
 
 test('rejects ports in use and unusable directories, and releases what it has opened', async () => {

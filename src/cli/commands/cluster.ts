@@ -197,7 +197,14 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
   const { members } = await withClient(call.globals, (client) =>
     client.call(ClusterService.MemberList, {}),
   );
-  return members.flatMap(({ clientURLs }) => clientURLs);
+  const endpoints = members.flatMap(({ clientURLs }) => clientURLs);
+  if (endpoints.length === 0) {
+    throw commandError('no member has a client URL; omit --cluster, or use `raftkv status`');
+  }
+  for (const { name, clientURLs } of members) {
+    if (name !== '' && clientURLs.length === 0) note(`Skipping ${name}, which has no client URL`);
+  }
+  return endpoints;
 }
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
@@ -487,9 +494,10 @@ const maintenanceCommands: readonly Command[] = [
           if (hasMoved) return;
         }
         const given = globals.endpoints.join(' ');
-        throw badArguments(
-          `no leader endpoint given at [${given}]; list all members in --endpoints`,
-        );
+        const advice = globals.embeddedDir
+          ? 'run the command on the machine of the leader'
+          : 'list all members in --endpoints';
+        throw badArguments(`no leader endpoint given at [${given}]; ${advice}`);
       },
     }),
   ),

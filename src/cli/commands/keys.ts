@@ -2,7 +2,7 @@ import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
-import type { RemoteClient } from '../../client/remote-client.js';
+import type { ClusterClient } from '../../client/cluster-client.js';
 import {
   type DeleteRangeRequest,
   KVService,
@@ -288,7 +288,7 @@ function compaction(name: string, description: string): Command {
   });
 }
 
-async function currentRevision(client: RemoteClient): Promise<number> {
+async function currentRevision(client: ClusterClient): Promise<number> {
   const { header } = await client.call(KVService.Range, { key: '\0', countOnly: true });
   return header.revision;
 }

@@ -1,5 +1,5 @@
 import { ClientError, hasReason } from '../../client/errors.js';
-import type { RemoteClient } from '../../client/remote-client.js';
+import type { ClusterClient } from '../../client/cluster-client.js';
 import { SystemClock } from '../../lib/clock.js';
 import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';
@@ -130,7 +130,7 @@ const RETRY_MS = 500;
 
 /** Renews the lease until it has expired, or until stdout is closed. */
 async function renew(
-  client: RemoteClient,
+  client: ClusterClient,
   id: bigint,
   tell: (response: LeaseKeepAliveResponse) => Promise<boolean>,
 ): Promise<void> {

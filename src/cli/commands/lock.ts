@@ -1,5 +1,5 @@
 import { isatty } from 'node:tty';
-import type { RemoteClient } from '../../client/remote-client.js';
+import type { ClusterClient } from '../../client/cluster-client.js';
 import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { onAbort } from '../../lib/on-abort.js';
@@ -24,7 +24,7 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
   new Promise((resolve) => void onAbort(AbortSignal.any(signals), resolve));
 
 /** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
-async function printOwner(client: RemoteClient, name: string, globals: Globals): Promise<boolean> {
+async function printOwner(client: ClusterClient, name: string, globals: Globals): Promise<boolean> {
   const response = await readOldest(client, candidatesOf(name), 1);
   return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
 }

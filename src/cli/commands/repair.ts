@@ -6,7 +6,7 @@ import type { RepairResponse } from '../../rpc/generated/raftkv.status.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withEndpoint } from '../connect.js';
 import { commandError } from '../failure.js';
-import { toggle, value } from '../flags.js';
+import { toggle } from '../flags.js';
 import { confirm, writeOut } from '../stdio.js';
 
 export const repair = defineCommand({
@@ -15,24 +15,14 @@ export const repair = defineCommand({
     'Repairs a cluster that has lost its majority for good. ' +
     'The remaining member with the most data becomes a new cluster, which can lose the latest ' +
     'writes. The command says so and asks. It refuses while a majority of the voters answers.',
-  flags: {
-    yes: toggle('Do not ask'),
-    embedded: toggle('Use the member of an application without dataDir on this machine'),
-    'data-dir': value('Use the member of the application with this dataDir on this machine'),
-  },
+  flags: { yes: toggle('Do not ask') },
   examples: ['raftkv repair --endpoints 10.0.0.1:2379', 'raftkv repair --embedded --yes'],
   async run({ flags, globals }) {
-    if (flags.embedded || flags['data-dir'] !== '') {
-      const { withEmbeddedMember } = await import('../../embed/local-client.js');
-      return withEmbeddedMember(flags['data-dir'] || null, globals.commandTimeoutMs, (client) =>
-        repairWith(client, {}, flags.yes),
-      );
-    }
     const { auth } = globals;
     const hasPassword = auth !== undefined && 'password' in auth;
     const login = hasPassword ? { user: auth.username, password: auth.password } : {};
     const withoutLogin = hasPassword ? { ...globals, auth: undefined } : globals;
-    const endpoint = await bestEndpoint(withoutLogin, login);
+    const endpoint = globals.embeddedDir ?? (await bestEndpoint(withoutLogin, login));
     return withEndpoint(withoutLogin, endpoint, (client) => repairWith(client, login, flags.yes));
   },
 });

@@ -1,10 +1,11 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
-import { SERVER_STOPPED } from '../../api/errors.js';
+import { SERVER_STOPPED, statusOf } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
+import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
@@ -18,6 +19,7 @@ import { packError } from '../errors.js';
 import type { SharedNodeOptions } from '../node-options.js';
 import {
   type MemberState,
+  METRICS,
   PROTOCOL_VERSION,
   STATE_INTERVAL_MS,
   TRANSFER_LEADERSHIP,
@@ -74,7 +76,7 @@ export class NodeServer {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
     const reader = new StateReader(server, name, this.#clock);
-    const tables = [...server.tables, this.#nodeService(member)];
+    const tables = [...server.tables, this.#nodeService(server)];
     // Watches and renewals of the former member continue with the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#reader = reader;
@@ -108,7 +110,7 @@ export class NodeServer {
     await nextTurn();
     await Promise.all(Array.from(this.#sessions, (session) => session.untilRead()));
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
-    return this.#sessions.size > 0;
+    return [...this.#sessions].some((session) => session.canTakeOver);
   }
 
   /** Prepares the nodes for the end of the member, so that no write has an unknown outcome. */
@@ -163,7 +165,7 @@ export class NodeServer {
     done.abort(null);
   }
 
-  #nodeService(member: Member): ServiceTable {
+  #nodeService({ member, metrics }: Server): ServiceTable {
     const transfer: UnaryHandler = (request, _call, reply) => {
       void transferLeadership(member, request.toString())
         .then(() => null, packError)
@@ -172,7 +174,17 @@ export class NodeServer {
           reply(null, Buffer.from(JSON.stringify(outcome)));
         });
     };
-    return { unary: new Map([[TRANSFER_LEADERSHIP, transfer]]), streams: new Map() };
+    const readMetrics: UnaryHandler = (_request, _call, reply) => {
+      metrics().then(
+        (text) => reply(null, Buffer.from(text)),
+        (thrown: unknown) => reply(statusOf(asError(thrown), this.logger)),
+      );
+    };
+    const unary = new Map([
+      [TRANSFER_LEADERSHIP, transfer],
+      [METRICS, readMetrics],
+    ]);
+    return { unary, streams: new Map() };
   }
 }
 

@@ -55,6 +55,8 @@ export interface SessionParts {
 export class Session {
   /** `closing` and `drained` are what the node has last reported. */
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
+  /** False for a command of `raftkv`. */
+  canTakeOver = true;
   readonly #parts: SessionParts;
   readonly #frames: FrameSocket<MemberHead, NodeHead>;
   readonly #calls = new SeededMap<number, NodeCall>();
@@ -133,6 +135,10 @@ export class Session {
 
   #onFrame(id: number, head: NodeHead | null, body: Buffer): void {
     if (head?.kind === 'closing' || head?.kind === 'drained') return this.#enter(head.kind);
+    if (head?.kind === 'command') {
+      this.canTakeOver = false;
+      return;
+    }
     const services = this.#parts.services();
     try {
       if (head === null) this.#onMessage(id, body, services);

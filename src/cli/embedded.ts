@@ -1,0 +1,67 @@
+/* The flags that select a member which an application on this machine runs. */
+import { type Command, nameOf } from './command.js';
+import { badArguments } from './failure.js';
+import { type Flags, readFlags, toggle, value } from './flags.js';
+import type { CommandLine } from './parse.js';
+
+/** They have no environment variables, because RAFTKV_DATA_DIR configures `raftkv server`. */
+export const embeddedFlags = {
+  embedded: toggle('use the member of an application instead of --endpoints, with all permissions'),
+  'data-dir': value(
+    'the dataDir of the application, if it has one; ' +
+      'implies --embedded, except in commands that have a --data-dir of their own',
+  ),
+} satisfies Flags;
+
+/** These would select another member, or suggest that the permissions of a user apply. */
+const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
+/** Other commands with a --data-dir of their own, such as `dev`, do not call a member. */
+const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
+const SERVER_DATA_DIR = '--data-dir=';
+
+const localMembers = () => import('../embed/local-client.js');
+
+interface Selection {
+  /** The data directory of the embedded member. Null: the command uses --endpoints. */
+  readonly embeddedDir: string | null;
+  /** Without --data-dir, if that flag has selected the member. */
+  readonly line: CommandLine;
+}
+
+/** @throws Failure, or ConfigError if --embedded does not find exactly one member */
+export async function selectEmbedded(command: Command, line: CommandLine): Promise<Selection> {
+  const { embedded } = readFlags(embeddedFlags, line.given);
+  const serverFlag = line.serverFlags.findLast((flag) => flag.startsWith(SERVER_DATA_DIR));
+  const dataDir = serverFlag?.slice(SERVER_DATA_DIR.length) ?? line.given.get('data-dir');
+  if (!embedded && dataDir === undefined) return { embeddedDir: null, line };
+
+  const name = nameOf(command);
+  const hasOwnFlag = command.hasServerFlags === true || command.flags?.['data-dir'] !== undefined;
+  const isClient = !hasOwnFlag || CLIENTS_WITH_DATA_DIR.includes(name);
+  if (embedded && !isClient) throw badArguments(`${name} is not a client; omit --embedded`);
+  if (!embedded && hasOwnFlag) {
+    if (isClient && dataDir && (await (await localMembers()).hasEmbeddedMember(dataDir))) {
+      throw badArguments(`an application runs a member in ${dataDir}; add --embedded to use it`);
+    }
+    if (command.hasServerFlags && serverFlag === undefined) {
+      throw badArguments(`--data-dir must follow "${name}"`);
+    }
+    return { embeddedDir: null, line };
+  }
+
+  if (dataDir === '')
+    throw badArguments('--data-dir is empty; give the dataDir of the application');
+  const conflict = CONFLICTING.find((flag) => line.given.has(flag));
+  if (conflict !== undefined) {
+    throw badArguments(
+      `--${conflict} cannot be used with --embedded or --data-dir, ` +
+        'which select a member on this machine and have all permissions',
+    );
+  }
+  const given = new Map([...line.given].filter(([flag]) => flag !== 'data-dir'));
+  const serverFlags = line.serverFlags.filter((flag) => !flag.startsWith(SERVER_DATA_DIR));
+  return {
+    embeddedDir: dataDir ?? (await (await localMembers()).findTemporaryMember()),
+    line: { ...line, given, serverFlags },
+  };
+}
