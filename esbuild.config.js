@@ -10,7 +10,7 @@ import {
   rmSync,
   writeFileSync,
 } from 'node:fs';
-import { join } from 'node:path';
+import { join, posix } from 'node:path';
 import { build } from 'esbuild';
 
 const FOLDER = 'dist/program';
@@ -109,7 +109,7 @@ function buildProgram(options, files) {
 
 // dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest. It also
 // has the types of both. The entries of a library share their code, and so their classes.
-const ENTRIES = { index: 'index', client: 'client', testing: 'testing/index' };
+const ENTRIES = { index: 'index', client: 'client', etcd: 'etcd', testing: 'testing/index' };
 // Only programs read configuration files.
 const LIBRARY = { external: ['@grpc/grpc-js', './src/config/file.*'] };
 
@@ -134,8 +134,12 @@ await bundle({
   supported: { 'dynamic-import': false },
 });
 writeFileSync(join(COMMONJS, 'package.json'), '{ "type": "commonjs" }\n');
+// TypeScript loads neither of these by default.
+const REFERENCES = '/// <reference types="node" />\n/// <reference lib="esnext.disposable" />\n';
 for (const [name, path] of Object.entries(ENTRIES)) {
   copyDeclarations(`${path}.d.ts`);
+  const declarations = join(COMMONJS, `${path}.d.ts`);
+  writeFileSync(declarations, REFERENCES + readFileSync(declarations, 'utf8'));
   writeFileSync(join(ESM, `${name}.d.ts`), `export * from '../commonjs/${path}.js';\n`);
   const library = path.includes('/') ? '../library.js' : './library.js';
   const code = `module.exports = require('${library}').${name}();\n`;
@@ -175,7 +179,7 @@ await bundle({
 const FIND_SERVER = `
 function namedForTracers() {
   const require = module.createRequire(import.meta.url);
-  require.resolve('../program/server.cjs');
+  require('../program/server.cjs');
 }
 import module from 'node:module';
 `;
@@ -192,6 +196,17 @@ ${pages.join('\n')}
 `;
 appendFileSync(join(ESM, 'index.js'), FIND_SERVER);
 appendFileSync(join(FOLDER, 'server.cjs'), FIND_OTHERS);
+// For a `require`, a tracer can select dist/commonjs although Node.js loads dist/esm.
+for (const [name, path] of Object.entries(ENTRIES)) {
+  const module = posix.relative(posix.dirname(`${COMMONJS}/${path}`), `${ESM}/${name}.js`);
+  const findModule = `
+function namedForTracers() {
+  const path = require('node:path');
+  return path.join(__dirname, '${module}');
+}
+`;
+  appendFileSync(join(COMMONJS, `${path}.js`), findModule);
+}
 
 writeFileSync(join(FOLDER, 'LICENSES.txt'), licensesOf(sources));
 

@@ -3,7 +3,7 @@
  * since it was read. Start a cluster with `npm start`, then in a second terminal: npx tsx
  * examples/counter.ts
  */
-import { compare, opPut, RemoteClient } from 'raftkv/client';
+import { compare, opPut, RemoteClient } from 'raftkv/etcd';
 
 const WRITERS = 5;
 const STEPS = 20;

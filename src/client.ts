@@ -1,10 +1,14 @@
 /**
- * Clients for a cluster that runs elsewhere: begin with {@link connect}. Loads no native module and
- * no server code.
+ * A coordinator for a cluster that runs elsewhere: begin with {@link connect}. Loads no native
+ * module and no server code. The requests of the etcd API are in `raftkv/etcd`.
  *
  * @module raftkv/client
  */
-export * from './client/index.js';
+export { ClientError, type ClientErrorCode } from './client/errors.js';
+export type { ClientErrorReason } from './client/reasons.js';
+export type { TlsOptions } from './client/tls-options.js';
+export type { Login } from './client/types.js';
 export { connect, type ConnectOptions } from './coordination/connect.js';
-export { createCoordinator, type CreateCoordinatorOptions } from './coordination/coordinator.js';
 export * from './coordination/index.js';
+export type { Clock } from './lib/clock.js';
+export { RaftkvError } from './lib/errors.js';

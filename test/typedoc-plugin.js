@@ -1,17 +1,23 @@
-// Completes the reference, and compares the public declarations with docs/reference/api-report.md.
-// Under `npm run api:rewrite` it writes that file instead.
+// Completes the reference, and compares the public declarations with the API reports in
+// docs/reference. Under `npm run api:rewrite` it writes those files instead.
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { createPatch } from 'diff';
 import { tsImport } from 'tsx/esm/api';
 import { Application, Comment, Converter, ReflectionKind as Kind } from 'typedoc';
 
-const REPORT = 'docs/reference/api-report.md';
+const ETCD_MODULE = 'raftkv/etcd';
 const INTRODUCTION = `# API report
 
-This page lists every public declaration, so that each change of the API shows in a review.
-\`npm run api:rewrite\` writes it, and \`npm run lint\` checks it. \`npm run docs\` builds the
+This page lists the public declarations that applications use, so that each change of the API shows
+in a review. Those of \`raftkv/etcd\` have [a page of their own](api-report-etcd.md).
+\`npm run api:rewrite\` writes both, and \`npm run lint\` checks them. \`npm run docs\` builds the
 reference, which also has the comments.
+`;
+const ETCD_INTRODUCTION = `# API report of raftkv/etcd
+
+This page lists the declarations for [the etcd API](coordination.md#the-etcd-api). Most applications
+need only those in [the main report](api-report.md).
 `;
 const ETCD_API = '[etcd API](https://etcd.io/docs/latest/learning/api/)';
 /** Longer unions get a line for each alternative. */
@@ -25,7 +31,12 @@ export async function load(app) {
     removeGeneratedValues(project);
     describeServerOptions(project, options);
   });
-  app.on(Application.EVENT_VALIDATE_PROJECT, (project) => checkReport(project, app.logger));
+  app.on(Application.EVENT_VALIDATE_PROJECT, ({ children }) => {
+    const etcd = children.filter(({ name }) => name === ETCD_MODULE);
+    const others = children.filter(({ name }) => name !== ETCD_MODULE);
+    checkReport('docs/reference/api-report.md', INTRODUCTION, others, app.logger);
+    checkReport('docs/reference/api-report-etcd.md', ETCD_INTRODUCTION, etcd, app.logger);
+  });
 }
 
 function commentOf(text) {
@@ -71,12 +82,12 @@ function describeServerOptions(project, options) {
   }
 }
 
-function checkReport(project, logger) {
-  const report = [INTRODUCTION, ...project.children.map(section)].join('\n');
-  if (process.env.npm_lifecycle_event === 'api:rewrite') writeFileSync(REPORT, report);
-  const committed = readFileSync(REPORT, 'utf8');
+function checkReport(page, introduction, modules, logger) {
+  const report = [introduction, ...modules.map(section)].join('\n');
+  if (process.env.npm_lifecycle_event === 'api:rewrite') writeFileSync(page, report);
+  const committed = readFileSync(page, 'utf8');
   if (report === committed) return;
-  const patch = createPatch(REPORT, committed, report);
+  const patch = createPatch(page, committed, report);
   logger.error(`The API has changed. If you intend this, run npm run api:rewrite.\n${patch}`);
 }
 

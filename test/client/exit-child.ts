@@ -1,5 +1,6 @@
 /* Run by exit.test.ts: uses a cluster over the network, and ends without process.exit. */
-import { connect, RemoteClient } from '../../src/client.js';
+import { connect } from '../../src/client.js';
+import { RemoteClient } from '../../src/etcd.js';
 
 /**
  * These timeouts are longer than the test waits, so the test fails if a call keeps the process

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
-import { RemoteClient } from '../../src/client.js';
+import { RemoteClient } from '../../src/etcd.js';
 import { Running } from '../cli/processes.js';
 import { Cluster } from '../cluster/harness.js';
 

@@ -29,8 +29,14 @@ function load(file: string): { readonly text: string; readonly status: number | 
   return { text: stdout + stderr, status };
 }
 
-test('raftkv/client loads no database and no native module', () => {
+test('raftkv/client loads no database and no native module, and omits the etcd API', () => {
   const { text, status } = load('src/client.ts');
+  assert.equal(status, 0, text);
+  assert.equal(text.trim(), 'ClientError CoordinationError RaftkvError bytes connect json text');
+});
+
+test('raftkv/etcd loads no database and no native module', () => {
+  const { text, status } = load('src/etcd.ts');
   assert.equal(status, 0, text);
   assert.match(text, /RemoteClient/);
   assert.doesNotMatch(text, /\.node\b/);

@@ -137,8 +137,28 @@ test('Jest loads the package, and ends by itself', async () => {
     testResults: { assertionResults: { status: string }[] }[];
   };
   const outcomes = testResults.flatMap((file) => file.assertionResults.map(({ status }) => status));
-  assert.deepEqual(outcomes, ['passed', 'passed']);
+  assert.deepEqual(outcomes, ['passed', 'passed', 'passed']);
 });
+
+test('Vitest runs a simulated cluster under fake timers', async () => {
+  assert.match(await tool('vitest', 'run', '--globals', '--no-color', 'fake-timers'), /1 passed/);
+});
+
+const traced = {
+  'runtime.mjs': 'embedded b, in memory b\n',
+  'traced.cjs': 'console 200, user 200\n',
+};
+
+for (const [file, output] of Object.entries(traced)) {
+  test(`the files that @vercel/nft finds for ${file} run on another machine`, async (t) => {
+    const program = `require('@vercel/nft').nodeFileTrace(['${file}'])
+      .then(({ fileList }) => console.log(JSON.stringify([...fileList])))`;
+    const list = await run(process.execPath, ['--eval', program], { cwd: project });
+    const cwd = elsewhere(t);
+    for (const path of JSON.parse(list) as string[]) cpSync(join(project, path), join(cwd, path));
+    assert.equal(await run(process.execPath, [file], { cwd }), output);
+  });
+}
 
 for (const [name, ...args] of [['bun'], ['deno', 'run', '--allow-all']] as const) {
   test(`${name} runs an embedded member and a simulated cluster`, async () => {

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { connect, opPut, RemoteClient } from '../../src/client.js';
+import { connect } from '../../src/client.js';
+import { opPut, RemoteClient } from '../../src/etcd.js';
 import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
 import { world } from './support.js';

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { type Claim, createCoordinator } from '../../src/client.js';
+import { type Claim } from '../../src/client.js';
+import { createCoordinator } from '../../src/etcd.js';
 import { hasCode } from '../../src/coordination/errors.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';

@@ -3,7 +3,7 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
-import { AuthService, keyOf, prefixEnd } from '../../src/client.js';
+import { AuthService, keyOf, prefixEnd } from '../../src/etcd.js';
 import { startNode } from '../../src/index.js';
 import { Permission_Type } from '../../src/rpc/generated/authpb.js';
 import { until } from '../until.js';

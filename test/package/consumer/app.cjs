@@ -2,6 +2,7 @@
 'use strict';
 const { ClientError, startNode } = require('raftkv');
 const client = require('raftkv/client');
+const etcd = require('raftkv/etcd');
 const { testCluster } = require('raftkv/testing');
 
 async function putAndGet(coordinator) {
@@ -19,7 +20,10 @@ async function main() {
   const inMemory = await cluster.run(putAndGet(cluster.coordinator()));
   await cluster.close();
 
-  const classes = ClientError === client.ClientError ? 'one class' : 'two classes';
+  const classes =
+    new Set([ClientError, client.ClientError, etcd.ClientError]).size === 1
+      ? 'one class'
+      : 'two classes';
   const build = (await import('raftkv')).startNode === startNode ? 'the ES module' : 'a copy';
   process.stdout.write(
     `embedded ${embedded}, in memory ${inMemory}, ${classes} of errors, ${build}\n`,

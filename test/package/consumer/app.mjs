@@ -1,8 +1,8 @@
-// Run by package.test.ts in a project of its own: all three doors of the package, in plain
-// JavaScript.
+// Run by package.slow.test.ts in a project of its own: all entry points, in plain JavaScript.
 import console from 'node:console';
 import { startNode } from 'raftkv';
 import { connect } from 'raftkv/client';
+import { createCoordinator } from 'raftkv/etcd';
 import manifest from 'raftkv/package.json' with { type: 'json' };
 import { testCluster } from 'raftkv/testing';
 
@@ -13,7 +13,7 @@ const node = await startNode({
 });
 await node.ready();
 await node.coordinator().put('a', 'b');
-const embedded = await node.coordinator().get('a');
+const embedded = await createCoordinator({ client: node.client() }).get('a');
 
 const coordinator = await connect({ endpoints: node.status().members[0].clientUrls });
 const remote = await coordinator.get('a');
