@@ -140,10 +140,12 @@ export class Scheduler {
     this.#running = true;
     // Each step is a message, which arrives after all continuations of the step before. Unlike
     // setImmediate and nextTick, it also arrives under the fake timers of Jest and Vitest.
-    const { port1: sender, port2: receiver } = new MessageChannel();
+    const { port1: port, port2: echo } = new MessageChannel();
+    // Deno delivers the waiting messages of one port without running continuations between them.
+    echo.on('message', () => echo.postMessage(null));
     return new Promise<'done' | 'limit' | 'idle'>((resolve, reject) => {
       let last: SimEvent | null = null;
-      receiver.on('message', () => {
+      port.on('message', () => {
         try {
           if (last) this.afterEvent(last.machine);
           if (this.#failure) throw this.#failure;
@@ -151,15 +153,15 @@ export class Scheduler {
           last = this.#next(limitMs);
           if (last === null) return resolve(this.#heap.size === 0 ? 'idle' : 'limit');
           this.#happen(last);
-          sender.postMessage(null);
+          port.postMessage(null);
         } catch (error) {
           reject(asError(error));
         }
       });
-      sender.postMessage(null);
+      port.postMessage(null);
     }).finally(() => {
       this.#running = false;
-      receiver.close();
+      port.close();
     });
   }
 
