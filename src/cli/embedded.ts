@@ -49,8 +49,9 @@ export async function selectEmbedded(command: Command, line: CommandLine): Promi
     return { embeddedDir: null, line };
   }
 
-  if (dataDir === '')
+  if (dataDir === '') {
     throw badArguments('--data-dir is empty; give the dataDir of the application');
+  }
   const conflict = CONFLICTING.find((flag) => line.given.has(flag));
   if (conflict !== undefined) {
     throw badArguments(

@@ -42,7 +42,7 @@ interface Channel<Message> {
   publish(message: Message): void;
 }
 
-export const callChannel = tracingChannel<unknown, CallMessage>('raftkv:call');
+export const callChannel = tracingChannel<object, CallMessage>('raftkv:call');
 export const lockAcquiredChannel: Channel<LockMessage> = channel('raftkv:lock:acquired');
 export const lockEndedChannel: Channel<LockMessage> = channel('raftkv:lock:ended');
 export const leaseLostChannel: Channel<LeaseMessage> = channel('raftkv:lease:lost');

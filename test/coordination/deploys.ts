@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { type Claim } from '../../src/client.js';
-import { createCoordinator } from '../../src/etcd.js';
 import { hasCode } from '../../src/coordination/errors.js';
+import { createCoordinator } from '../../src/etcd.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';

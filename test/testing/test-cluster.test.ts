@@ -62,10 +62,21 @@ test('the same seed gives the same run to the microsecond, another seed a differ
 
 test('a run is the same under fake timers', async (t) => {
   const expected = await eventfulRun(42);
-  // Jest replaces these functions too. Nothing calls what they receive.
-  t.mock.method(globalThis, 'queueMicrotask', () => undefined);
+  // Jest also holds back these callbacks. The test runner needs its own ones afterwards.
+  const held: (() => void)[] = [];
+  const hold = (callback: (...args: unknown[]) => void, ...args: unknown[]) =>
+    void held.push(() => callback(...args));
+  t.mock.method(globalThis, 'queueMicrotask', hold);
+  const nextTick = Object.getOwnPropertyDescriptor(process, 'nextTick') ?? assert.fail();
+  process.nextTick = Object.assign(hold, { clock: {} }) as typeof process.nextTick;
   t.mock.timers.enable({ apis: ['setImmediate', 'setTimeout', 'setInterval', 'Date'] });
-  assert.deepEqual(await eventfulRun(42), expected);
+  try {
+    assert.deepEqual(await eventfulRun(42), expected);
+  } finally {
+    t.mock.reset();
+    Object.defineProperty(process, 'nextTick', nextTick);
+    for (const callback of held) callback();
+  }
 });
 
 test('time passes only when the test advances it', async () => {

@@ -1,8 +1,8 @@
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ClusterClient } from '../../client/cluster-client.js';
 import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
-import type { ClusterClient } from '../../client/cluster-client.js';
 import {
   type DeleteRangeRequest,
   KVService,

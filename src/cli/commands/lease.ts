@@ -1,5 +1,5 @@
-import { ClientError, hasReason } from '../../client/errors.js';
 import type { ClusterClient } from '../../client/cluster-client.js';
+import { ClientError, hasReason } from '../../client/errors.js';
 import { SystemClock } from '../../lib/clock.js';
 import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';

@@ -38,6 +38,41 @@ export class Machine {
 
 /** More new events than this within one event are considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
+/**
+ * Number of events after which Node's event loop continues, to report unhandled rejections and
+ * receive signals.
+ */
+const EVENTS_PER_TURN = 128;
+
+/** Jest and Vitest use @sinonjs/fake-timers, which marks the functions that it has replaced. */
+function isNextTickFake(): boolean {
+  const { nextTick }: { nextTick: object } = process;
+  return 'clock' in nextTick;
+}
+
+/** Does what setImmediate does, with messages, because fake timers do not hold those back. */
+class TurnChannel {
+  readonly #channel = new MessageChannel();
+  #task: () => void = () => {};
+
+  constructor() {
+    const { port1, port2 } = this.#channel;
+    // The message returns to its sender, because Deno delivers the messages of one port without
+    // running continuations between them.
+    port2.on('message', () => port2.postMessage(null));
+    port1.on('message', () => this.#task());
+  }
+
+  /** Only one task can wait at a time. */
+  inNextTurn(task: () => void): void {
+    this.#task = task;
+    this.#channel.port1.postMessage(null);
+  }
+
+  close(): void {
+    this.#channel.port1.close();
+  }
+}
 
 export interface SchedulerOptions {
   readonly random: SeededRandom;
@@ -138,14 +173,11 @@ export class Scheduler {
   run(limitMs: number, done: () => boolean = () => false): Promise<'done' | 'limit' | 'idle'> {
     if (this.#running) throw new Error('the scheduler is running already');
     this.#running = true;
-    // Each step is a message, which arrives after all continuations of the step before. Unlike
-    // setImmediate and nextTick, it also arrives under the fake timers of Jest and Vitest.
-    const { port1: port, port2: echo } = new MessageChannel();
-    // Deno delivers the waiting messages of one port without running continuations between them.
-    echo.on('message', () => echo.postMessage(null));
+    const turns = new TurnChannel();
     return new Promise<'done' | 'limit' | 'idle'>((resolve, reject) => {
       let last: SimEvent | null = null;
-      port.on('message', () => {
+      let events = 0;
+      const step = (): void => {
         try {
           if (last) this.afterEvent(last.machine);
           if (this.#failure) throw this.#failure;
@@ -153,15 +185,19 @@ export class Scheduler {
           last = this.#next(limitMs);
           if (last === null) return resolve(this.#heap.size === 0 ? 'idle' : 'limit');
           this.#happen(last);
-          port.postMessage(null);
         } catch (error) {
           reject(asError(error));
+          return;
         }
-      });
-      port.postMessage(null);
+        // A nextTick callback that a microtask queues runs after all other microtasks, so after all
+        // continuations. A turn of the event loop does too, but takes longer.
+        if (++events % EVENTS_PER_TURN === 0 || isNextTickFake()) turns.inNextTurn(step);
+        else void Promise.resolve().then(() => process.nextTick(step));
+      };
+      turns.inNextTurn(step);
     }).finally(() => {
       this.#running = false;
-      port.close();
+      turns.close();
     });
   }
 
