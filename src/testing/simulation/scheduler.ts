@@ -46,7 +46,7 @@ const EVENTS_PER_TURN = 128;
 
 /** Jest and Vitest use @sinonjs/fake-timers, which marks the functions that it has replaced. */
 function isNextTickFake(): boolean {
-  const { nextTick }: { nextTick: object } = process;
+  const { nextTick } = process as { nextTick: object };
   return 'clock' in nextTick;
 }
 
