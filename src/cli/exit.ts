@@ -31,12 +31,13 @@ export function releaseOutputFilesAtExit(): void {
  * it exits, where a write may hang, and it runs no timers meanwhile. The log may block too.
  */
 export function startExitWatchdog(): void {
-  // Its standard input ends when this process does, and the watchdog then exits too.
+  // `cat` ends when this process does. A shell is used because the watchdog inherits the open files
+  // of LevelDB, and should release them within milliseconds. Without `timeout` it does nothing.
   const script =
-    'process.stdin.resume();' +
-    `setTimeout(() => process.kill(${process.pid}, 'SIGKILL'), ${EXIT_TIMEOUT_MS}).unref();`;
+    `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
+    `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;
   try {
-    spawn(process.execPath, ['-e', script], { env: {}, stdio: ['pipe', 'ignore', 'ignore'] })
+    spawn('/bin/sh', ['-c', script], { env: {}, stdio: ['pipe', 'ignore', 'ignore'] })
       .on('error', () => undefined)
       .unref();
   } catch {
