@@ -265,7 +265,7 @@
 
 # ---- Auth ----
 
-# Path to a password. If the cluster has never had users, the members create root with it and enable authentication before they serve clients. Set it on all members.
+# Path to a password. If the cluster has never had users, the members create root with it and enable authentication before they serve clients. If it has users or roles but no authentication, the member exits. Set it on all members.
 # initial-root-password-file: ''
 
 # Type of authentication tokens, the same on all members: simple, or jwt for signed JSON Web Tokens.

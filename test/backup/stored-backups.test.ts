@@ -134,10 +134,12 @@ test('a listed name never leads out of the prefix or of the temporary folder', a
   const { objects } = await fakeBucket(t);
   const victim = join(await temporaryDirectory(t), 'application.db');
   writeFileSync(victim, 'precious');
-  objects.set(`p/../${relative(tmpdir(), victim)}`, BACKUP).set('p/..\\other.db', BACKUP);
+  objects.set(`p/../${relative(tmpdir(), victim)}`, BACKUP);
   const { stderr } = await command(['snapshot', 'status', `${BUCKET}p/`]);
   assert.equal(readFileSync(victim, 'utf8'), 'precious');
   assert.match(stderr, /has no backup/);
+  objects.set('p/..\\on-windows.db', BACKUP);
+  assert.equal((await command(['snapshot', 'list', `${BUCKET}p/`])).stdout, '');
   assert.match(await restore(t, `${BUCKET}other/`), /the listing ignores the prefix/);
 });
 

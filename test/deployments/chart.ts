@@ -281,6 +281,7 @@ describe('with TLS and backups', () => {
       assert.match(await exec('ls', '/backups'), RegExp(`-r${revision}.db$`, 'm')),
     );
     await release.loseVolumes('raftkv-0', 'raftkv-1', 'raftkv-2');
+    await eventually(async () => assert.match(await exec('raftkv', 'alarm', 'disarm'), /RESTORED/));
     await release.settled(3);
     assert.equal((await exec('raftkv', 'get', 'saved', '--print-value-only')).trim(), 'yes');
   });

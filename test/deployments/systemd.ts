@@ -221,6 +221,7 @@ END
     await Promise.all(servers.map((machine) => machine.sh(moveData)));
     await choose();
     await Promise.all(servers.map((machine) => machine.sh(startAgain)));
+    await eventually(async () => assert.match(await raftkv('alarm disarm'), /alarm:RESTORED/));
     await settled();
     assert.match(await raftkv('auth status'), /Status: true/);
     return raftkv('get greeting --print-value-only');

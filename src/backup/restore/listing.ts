@@ -2,7 +2,7 @@ import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
 import { newestOfEach, parseBackupName, scheduledAmong } from '../names.js';
 import { newestAmong } from './offers.js';
 
-/** An offer has at most this many files that are no scheduled backups. */
+/** An offer has at most this many files whose names do not say how new they are. */
 const MAX_FILES = 10;
 
 /** What a member has found in one place. */

@@ -142,7 +142,7 @@ async function consequencesOf(
     `- The present state is first saved at ${saveTo}.`,
     '- Writes are refused until the restore ends.',
     '- All leases and locks of the clients end. A lock can be granted again while its owner still',
-    '  uses it. The new fencing tokens are higher. Watches end as compacted.',
+    '  uses it. The new fencing tokens are higher. Watches and other streams end.',
   ];
   if (enabled) {
     lines.push(

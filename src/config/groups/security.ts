@@ -172,7 +172,8 @@ export const auth = {
     kind: file,
     help:
       'Path to a password. If the cluster has never had users, the members create root with it ' +
-      'and enable authentication before they serve clients. Set it on all members.',
+      'and enable authentication before they serve clients. If it has users or roles ' +
+      'but no authentication, the member exits. Set it on all members.',
   }),
   authToken: option({
     flag: 'auth-token',
