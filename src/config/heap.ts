@@ -54,8 +54,8 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 }
 
 /**
- * A member loads keys that need this many times the memory that they may have. It raises NOSPACE only
- * above that limit, and its data and backups must fit into a member with the same heap.
+ * A member loads keys that need this many times the memory that they may have. It raises NOSPACE
+ * only above that limit, and its data and backups must fit into a member with the same heap.
  */
 export const MEMORY_TOLERANCE = 1.5;
 
@@ -67,10 +67,11 @@ export const MEMORY_TOLERANCE = 1.5;
 export function requireHeapFor(memoryBytes: number): void {
   const { keyBytes } = heapLimits(Infinity);
   if (memoryBytes <= MEMORY_TOLERANCE * keyBytes) return;
+  const mib = Math.round(keyBytes / MIB);
   throw new ConfigError(
-    `the keys do not fit into the heap: they need more than the ${Math.round(keyBytes / MIB)} MiB ` +
-      'that they may have. The data are intact. Raise --max-old-space-size in NODE_OPTIONS, ' +
-      'and the limit of the container; see docs/explanation/space-and-memory.md',
+    `the keys do not fit into the heap: they need more than the ${mib} MiB that they may have. ` +
+      'The data are intact. Raise --max-old-space-size in NODE_OPTIONS, and the limit of the ' +
+      'container; see docs/explanation/space-and-memory.md',
   );
 }
 

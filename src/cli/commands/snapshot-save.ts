@@ -23,7 +23,8 @@ export const save = defineCommand({
   usage: 'snapshot save <location>',
   description:
     'Saves a snapshot to a file, to s3://BUCKET/KEY, or with - to standard output. ' +
-    'In a folder or in s3://BUCKET/PREFIX/, it is named like a scheduled backup, and counts as one. ' +
+    'In a folder or in s3://BUCKET/PREFIX/, it is named like a scheduled backup, ' +
+    'and counts as one. ' +
     'It contains keys with their history, leases, users and roles. ' +
     'Of several endpoints, it uses the one with the latest data. ' +
     'The file appears only after it is complete, verified and synced to disk.',
@@ -187,9 +188,7 @@ function receive(
       client.receive(MaintenanceService.Snapshot, {}, onResponse, options),
     );
     if (isUnconfirmed) {
-      note(
-        `warning: ${endpoints[0]} reaches no majority, so the snapshot may lack acknowledged writes`,
-      );
+      note('warning: the member reaches no majority, so the snapshot may lack acknowledged writes');
     }
     return version;
   });
