@@ -97,8 +97,8 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 }
 
 /**
- * The backups of one store that a restore must consider. A name that an operator has chosen does not
- * say how new the data are. Such a file drops out if the newest backup was stored after it.
+ * The backups of one store that a restore must consider. A name that an operator has chosen does
+ * not say how new the data are. Such a file drops out if the newest backup was stored after it.
  * Otherwise a restore waits for a choice.
  */
 export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(

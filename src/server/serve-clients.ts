@@ -10,12 +10,11 @@ import { openBackupStore } from '../backup/stores/location.js';
 import type { JwtKeys } from '../config/auth-token.js';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { AlarmAction, AlarmType } from '../kv/alarms.js';
-import { TRUSTED } from '../kv/auth/permissions.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
+import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
 import { openClientListeners } from './listeners.js';
 import type { Running } from './start-member.js';
@@ -26,9 +25,6 @@ import { certificatesInUse } from './tls.js';
 const READY_POLL_MS = 10;
 /** Without a leader, a member with data serves clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
-/** How long the cluster reports an automatic restore that no operator acknowledges. */
-const RESTORE_ALARM_MS = 86_400_000;
-const RESTORE_ALARM_POLL_MS = 60_000;
 
 /**
  * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
@@ -44,7 +40,8 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   void caughtUp.then(() => compactForLateMembers(running));
   const stopping = new AbortController();
   resources.add(() => stopping.abort());
-  void caughtUp.then(() => expireRestoreAlarm(member, logger, stopping.signal));
+  const ports = { clock: new SystemClock(), wallClock: Date.now, logger };
+  void caughtUp.then(() => expireRestoreAlarm(member.maintenance, ports, stopping.signal));
   const hasRoot = initialRoot(startup, member);
   const ready = caughtUp
     .then(() => hasRoot)
@@ -85,21 +82,6 @@ function compactForLateMembers({ member, peers }: Running): void {
   const isLate = (id: bigint) =>
     member.incarnations.isBootstrapping(id) && !peers.meters.of(id).isActive;
   if (member.members().some(({ id }) => isLate(id))) member.compactLog();
-}
-
-/** Disarms the alarm RESTORED when it has lasted a day. Never rejects. */
-async function expireRestoreAlarm(member: Member, logger: Logger, signal: AbortSignal) {
-  const { maintenance } = member;
-  const request = { action: AlarmAction.deactivate, memberId: 0n, type: AlarmType.restored };
-  const clock = new SystemClock();
-  while (maintenance.automaticRestore && !signal.aborted) {
-    if (Date.now() >= maintenance.automaticRestore.timeMs + RESTORE_ALARM_MS) {
-      await maintenance.setAlarm(request, { caller: TRUSTED }).catch((err: unknown) => {
-        logger.debug({ err }, 'alarm RESTORED could not be disarmed, trying again');
-      });
-    }
-    await clock.sleep(RESTORE_ALARM_POLL_MS, signal);
-  }
 }
 
 /**
