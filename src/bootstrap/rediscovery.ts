@@ -156,20 +156,16 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
   const { consensus, memberId } = member;
   const log = new LimitedLog(parts.logger, () => clock.now());
   const found = new Map<bigint, PeerAddress>();
-  const listedAtStart = member.peersAndSelf();
   let unconfirmed = unconfirmedPeers(member, peerURLs);
   let mayBeLeftOver = parts.leavesOnStop === true;
   for (; !consensus.isStopped; await clock.sleep(PAUSE_MS)) {
     mayBeLeftOver &&= consensus.leaderId === null;
     const own = member.members().find(({ id }) => id === memberId);
     const isMoved = hasMoved({ id: memberId, peerURLs }, member.members());
-    // A peer that has recorded a new address, or was removed, needs no confirmation any more.
-    const unmoved = member.peersAndSelf().filter((peer) => !hasMoved(peer, listedAtStart));
-    const wasUnconfirmed = unconfirmed.length > 0;
-    unconfirmed = unconfirmed.filter(({ id }) => unmoved.some((peer) => peer.id === id));
-    if (consensus.leaderId !== null && !isMoved && !wasUnconfirmed) {
-      if (own === undefined || found.size === 0) continue;
+    if (consensus.leaderId !== null && !isMoved) {
+      if (own === undefined || found.size + unconfirmed.length === 0) continue;
       found.clear();
+      unconfirmed = [];
       onFound([]);
       continue;
     }
@@ -185,25 +181,23 @@ export async function runRediscovery(parts: RediscoveryParts): Promise<void> {
     }
     const leftOver = mayBeLeftOver && whyLeftOver(member, result);
     if (leftOver && consensus.leaderId === null) return member.leave(leftOver);
-    for (const { id, peerURLs, cluster, leaderId } of result.answers) {
+    for (const { id, peerURLs, cluster } of result.answers) {
       if (cluster === undefined || !isSameCluster(cluster, clusterOf(member))) continue;
       if (hasRemoved(cluster, member)) member.onRemoved();
       if (!member.removedIds.has(id)) found.set(id, { id, peerURLs });
-      // A peer that has moved too may be another copy. But if it has a leader that this member
-      // does not reach, only the member list can show the way.
-      const knowsLeader =
-        leaderId !== 0n &&
-        consensus.leaderId === null &&
-        !hasMoved({ id, peerURLs }, cluster.members);
-      if (knowsLeader || !hasMoved({ id, peerURLs }, listedAtStart)) unconfirmed = [];
+      // A peer that has moved too may be another copy, and a later one may have joined the copies.
+      const isOriginal = unconfirmed.some((peer) => peer.id === id);
+      if (isOriginal && !hasMoved({ id, peerURLs }, cluster.members)) unconfirmed = [];
     }
-    onFound([...unconfirmed.filter(({ id }) => !found.has(id)), ...found.values()]);
-    if (unconfirmed.length > 0 && found.size === 0) {
-      const text = 'this member has a new address, and waits until --join shows its cluster';
-      log.warn('moved', { peerURLs, gaps: result.gaps }, text);
+    const missing = unconfirmed.filter(({ id }) => !found.has(id) && !member.removedIds.has(id));
+    onFound([...missing, ...found.values()]);
+    if (missing.length > 0) {
+      const text = 'this member has a new address, and --join does not show all of its peers';
+      log.warn('moved', { missing: missing.map(({ id }) => formatId(id)) }, text);
     }
     if (consensus.leaderId === null) checkCluster(parts, result, log);
-    else if (isMoved) await recordAddress(parts, log);
+    // The old address stays in the list meanwhile, so that a restart does not end the caution.
+    else if (isMoved && missing.length === 0) await recordAddress(parts, log);
   }
 }
 
@@ -371,7 +365,11 @@ function checkCluster(
   const led = answers.filter(({ leaderId }) => leaderId !== 0n);
   if (!led.every(isForeign)) return;
 
-  const [other] = led;
+  // A repair that this member ignores must not be recommended.
+  const { timeline } = member.incarnations;
+  const other = led.find(
+    ({ cluster }) => !cluster?.timeline || !isReplacedBy(timeline, cluster.timeline),
+  );
   const canBootstrap = gaps.length === 0 && answers.length + 1 >= wanted;
   if (hasNothingToLose(member) && (other !== undefined || canBootstrap)) {
     const text =

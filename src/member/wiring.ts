@@ -101,7 +101,7 @@ export function wire(
     transport,
     stateMachine: applier,
     onForwardedRequest: answerForwarded,
-    onFollowerDiverged,
+    onDivergence,
     onConfiguration: () => peerAddresses.refresh(),
     logger: logger.child({ component: 'raft' }),
     onFailure,
@@ -150,7 +150,7 @@ export function wire(
     knownMembers,
     timeline,
     leave,
-    onFollowerDiverged,
+    onDivergence,
   );
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
   const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
@@ -217,7 +217,7 @@ export function wire(
     incarnations.onMembers();
   }
 
-  function onFollowerDiverged(peer: bigint): void {
+  function onDivergence(peer: bigint): void {
     corruption.reportDiverged(peer);
   }
 

@@ -116,7 +116,7 @@ export function rejectsLeader(
 export function onDivergedCluster(raft: Raft, peer: MemberId): void {
   const now = raft.ports.clock.now();
   if (raft.leaderId === peer) raft.becomeFollower(raft.currentTerm, null);
-  if (raft.hasActiveLeader()) return;
+  if (raft.hasActiveLeader()) return raft.ports.onDivergence?.(peer);
   raft.divergedSince ??= now;
   if (now - raft.divergedSince < DIVERGED_TIMEOUTS * raft.options.electionTimeoutMs) return;
   throw new DivergedError(peer, raft.commitIndex);

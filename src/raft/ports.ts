@@ -169,8 +169,8 @@ export interface RaftPorts {
     request: ForwardedRequest['request'],
   ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
-  /** Called whenever a peer rejects this leader because their logs have diverged. */
-  readonly onFollowerDiverged?: (peer: MemberId) => void;
+  /** Called whenever this member has a leader, and learns that the log of `peer` has diverged. */
+  readonly onDivergence?: (peer: MemberId) => void;
   /** Called whenever another configuration is in force. */
   readonly onConfiguration?: () => void;
   /**
@@ -227,6 +227,13 @@ export interface IncarnationCheck {
     timeline: Timeline,
     peerHasLeader?: boolean,
   ): boolean;
+  /**
+   * Reports a caller and returns true if it has the data of this cluster, although this member
+   * leads and knows of neither its addition nor its removal.
+   */
+  reportIfForgotten(caller: MemberId, timeline: Timeline): boolean;
+  /** Called whenever `peer` has refused this member for that reason. This member may stop. */
+  onForgottenBy(peer: MemberId): void;
 }
 
 export type { Clock, Logger, Random };

@@ -38,6 +38,9 @@ export function introductionTo(
 /** A member that gets this from a peer stops, unless the repair was made with a copy. */
 export const REPLACED = 'the cluster was repaired without the member that calls';
 
+/** A member that keeps getting this from a peer stops, unless it has a leader. */
+export const FORGOTTEN = 'the leader has lost the entry that added the member that calls';
+
 const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
   'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
@@ -76,6 +79,15 @@ export function mismatchOf(
     `this is member ${formatId(memberId)}, ` +
     `member ${formatId(fromId)} looks for ${formatId(toId)}`;
   return { code: Status.FAILED_PRECONDITION, message };
+}
+
+/** See `IncarnationCheck.reportIfForgotten`. */
+export function refuseIfForgotten(
+  { fromId, timeline }: Introduction,
+  { incarnations }: IntroducedMember,
+): CallStatus | null {
+  const isForgotten = timeline !== undefined && incarnations.reportIfForgotten(fromId, timeline);
+  return isForgotten ? { code: Status.PERMISSION_DENIED, message: FORGOTTEN } : null;
 }
 
 /**

@@ -15,6 +15,7 @@ import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
 import {
+  FORGOTTEN,
   type IntroducedMember,
   introductionTo,
   mismatchOf,
@@ -304,6 +305,7 @@ export class Peer {
     client.close();
     if (status.message === REMOVED) options.onRemoved?.();
     if (status.message === REPLACED) options.onReplaced?.(url);
+    if (status.message === FORGOTTEN) options.incarnations.onForgottenBy(id);
     if (!wasOpen) throw new RejectedError(status.message);
   }
 

@@ -22,7 +22,12 @@ import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { peerCertificateOf } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import { introductionTo, mismatchOf, staleIncarnationOf } from './introduction.js';
+import {
+  introductionTo,
+  mismatchOf,
+  refuseIfForgotten,
+  staleIncarnationOf,
+} from './introduction.js';
 import { type JoinHandler, joinMethods, NO_CLUSTER_YET } from './join.js';
 import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
 import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
@@ -200,7 +205,9 @@ function streamHandler(
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
       const { fromId, isForEntries, timeline, incarnation } = introduction;
       const refusal =
-        mismatchOf(introduction, transport.options) ?? (await check(fromId, peerCertificate));
+        mismatchOf(introduction, transport.options) ??
+        refuseIfForgotten(introduction, transport.options) ??
+        (await check(fromId, peerCertificate));
       const original = refusal ? undefined : await transport.findOriginal(fromId, incarnation);
       if (stream.isOver) return;
       // Contains the known start of the caller, which the next line may change.

@@ -69,13 +69,17 @@ async function restart(replicas: Replicas, restarted: readonly Replica[]): Promi
 }
 
 /** The member stops with its data, and the others report it. */
-async function assertDiverged(diverged: Replica, other: Replica): Promise<void> {
+async function assertDiverged(
+  diverged: Replica,
+  other: Replica,
+  name = diverged.name,
+): Promise<void> {
   assert.equal(await diverged.ended(), EXIT_UNUSABLE_DATA);
   assert.match(diverged.log, /Logs that have diverged.*RAFT_DIVERGED/);
   assert.doesNotMatch(diverged.log, /InvariantError/);
   assert.equal(hasSetAside(diverged), false);
   const status = await commandAt(other, 'status');
-  assert.match(status.stdout, new RegExp(`alarm DIVERGED at ${diverged.name}`));
+  assert.match(status.stdout, new RegExp(`alarm DIVERGED at ${name}`));
   assert.equal(status.code, EXIT_DEGRADED);
 }
 
@@ -105,6 +109,26 @@ scenario('a learner stops if the only voter returns to a snapshot', FLAGS, async
   await voter.ready();
   assert.deepEqual(await contentOf(voter), { old: 5, lost: 200 });
 });
+
+scenario(
+  'a voter that returns to the time when it was alone reports the members that it has forgotten',
+  FLAGS,
+  async (replicas) => {
+    const [first] = (await replicas.create(1)) as Three;
+    replicas.start(first, ['--voters=1']);
+    await first.ready();
+    copyDisk(first);
+    const [learner] = (await replicas.create(1)) as Three;
+    replicas.start(learner, ['--voters=1']);
+    await learner.ready();
+    await write(learner, 'lost', 30);
+    const { id } = await learner.status();
+
+    await rollBack([first]);
+    replicas.start(first, ['--voters=1']);
+    await assertDiverged(learner, first, id.toString(16));
+  },
+);
 
 scenario(
   'a snapshot does not overwrite a member whose peers were rolled back, and wrote more since',
@@ -164,6 +188,7 @@ scenario(
     const [a, b, third] = (await replicas.add(3)) as Three;
     for (const replica of [a, b]) copyDisk(replica);
     await restart(replicas, [a, b]);
+    await restart(replicas, [a]);
     await write(third, 'lost', 1);
     await third.terminate();
     await rollBack([a, b]);
@@ -180,6 +205,10 @@ scenario(
     });
     leader.resume();
     await assertDiverged(third, a);
+    // A supervisor starts it again, and it still knows a later incarnation than the next one of a.
+    replicas.start(third);
+    await third.until('answers', async () => (await third.probe('/livez')).status === 200);
+    await restart(replicas, [a]);
     assert.deepEqual([await contentOf(a), await contentOf(b)], [{ new: 100 }, { new: 100 }]);
     assert.equal([a, b].some(hasSetAside), false);
   },
@@ -233,6 +262,7 @@ scenario(
     const [staging, clones] = await cloneReplicas(t, production, 2);
     await staging.run(clones);
     await write(clones[0], 'staging', 30);
+    await restart(staging, clones);
 
     const reports = notCloned.log.split('no majority of the voters answers').length;
     production.start(notCloned);

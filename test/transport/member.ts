@@ -30,6 +30,8 @@ export const ANY_INCARNATION: IncarnationCheck = {
   own: { number: 1, id: 1n },
   timeline: { id: 1n, origin: 0n, isOpen: false, ancestors: [] },
   hasLeader: true,
+  reportIfForgotten: () => false,
+  onForgottenBy: () => undefined,
   latestOf: () => undefined,
   isBootstrapping: () => false,
   onIntroduction: () => true,

@@ -18,6 +18,9 @@ const MAX_TRIES = 10;
 /** The member id of the alarm if members differ, but none of them from a majority. As in etcd. */
 const UNKNOWN_MEMBER = 0n;
 
+/** A caller on the peer port chooses its id, so it could raise any number of them. */
+const MAX_DIVERGED_ALARMS = 32;
+
 type HashKV = (revision: number) => Promise<KeySpaceHash>;
 
 /**
@@ -96,7 +99,8 @@ export class CorruptionChecker {
   reportDiverged(peer: MemberId): void {
     const { consensus, kv } = this.context;
     if (!consensus.knowsRecentCommits() || kv().commandVersion < DIVERGED_ALARM_VERSION) return;
-    this.#raiseAlarm(AlarmType.diverged, peer);
+    const count = kv().alarms.list(AlarmType.diverged).length + this.#pendingAlarms.size;
+    if (count < MAX_DIVERGED_ALARMS) this.#raiseAlarm(AlarmType.diverged, peer);
   }
 
   /** Hashes one revision at a time for peers: each hash reads the complete key space. */

@@ -1,8 +1,10 @@
 import { FIRST_ENTRY } from '../../backup/format/reader.js';
+import { AlarmType } from '../../kv/alarms.js';
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
+import { memberIdsOf } from '../../raft/messages.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { Incarnation, IncarnationCheck, PeerClient } from '../../raft/ports.js';
 import { areDifferent, canBelieve, type Timeline } from '../../raft/timeline.js';
@@ -40,8 +42,8 @@ export class MemberIncarnations implements IncarnationCheck {
     private readonly memberTimeline: MemberTimeline,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
-    /** Called when a peer knows a later incarnation of this member than the cluster does. */
-    private readonly onFollowerDiverged: (peer: bigint) => void,
+    /** Called when the log of a peer has entries that the cluster of this member lacks. */
+    private readonly onDivergence: (peer: bigint) => void,
   ) {
     const { random } = context;
     this.own = { number: store.incarnations.published + 1, id: BigInt(random.below(2 ** 48 - 1)) };
@@ -155,14 +157,32 @@ export class MemberIncarnations implements IncarnationCheck {
     return true;
   }
 
+  reportIfForgotten(caller: bigint, timeline: Timeline): boolean {
+    const { consensus, kv } = this.context;
+    const hasOurData = timeline.id !== 0n && timeline.id === this.timeline.id;
+    const isKnown =
+      memberIdsOf(consensus.configuration).includes(caller) ||
+      kv().member(caller) !== undefined ||
+      kv().removedMembers.has(caller);
+    if (!hasOurData || isKnown || !consensus.knowsRecentCommits()) return false;
+    this.onDivergence(caller);
+    return true;
+  }
+
+  onForgottenBy(peer: bigint): void {
+    this.node.onDivergedCluster(peer);
+  }
+
   /**
    * Stops the member, but records nothing. If the cluster has accepted this incarnation, the member
    * stops only when the peer has a leader and it has none itself. Otherwise a single peer could
    * stop a working majority during an election. The peer repeats its claim with each connection.
    */
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
-    const { clock, heartbeatIntervalMs } = this.context;
-    if (this.isPublished) this.onFollowerDiverged(peer);
+    const { clock, heartbeatIntervalMs, kv } = this.context;
+    if (this.isPublished) this.onDivergence(peer);
+    // Its incarnations belong to a log that the cluster has given up.
+    if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (this.hasLeader || !peerHasLeader)) return;
     this.node.halt();
     // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.

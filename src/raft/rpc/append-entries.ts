@@ -138,7 +138,7 @@ async function appendEntriesTo(
   if (raft.stopped) return;
   if (args.entries.length > 0) progress.inflight--;
   // Such a peer counts as one that does not reply.
-  if (reply?.hasDiverged) return raft.ports.onFollowerDiverged?.(peer);
+  if (reply?.hasDiverged) return raft.ports.onDivergence?.(peer);
   if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
   if (reply) onAppendEntriesReply(raft, peer, args, reply, acknowledged);
   else onAppendEntriesLost(raft, peer, progress, args);
