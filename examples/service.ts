@@ -14,9 +14,9 @@
  */
 import { once } from 'node:events';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Cron } from 'croner';
 import Fastify from 'fastify';
-import { schedule } from 'node-cron';
-import { json, startNode } from 'raftkv';
+import { type AssignedItem, type JobRun, json, startNode } from 'raftkv';
 
 const { PORT = 3000, PEERS = '', PEER_URL, PEER_SECRET } = process.env;
 const { SCHEDULE = '* * * * *', REPORT_MS = 20_000, TENANTS = 'a,b,c,d,e,f' } = process.env;
@@ -47,21 +47,16 @@ app.put<{ Params: { name: string }; Body: boolean }>(
   ({ params, body }) => storedFlags.put(params.name, body),
 );
 
-// One replica runs each tick. If a deploy or a crash interrupts it, another one runs it again.
-// node-cron's option `distributed` cannot do that: it only decides who begins a tick.
-const reports = coordinator.job(
-  'reports',
-  // After an outage several ticks are due. With the lock, they run one after the other.
-  ({ tick, signal }) =>
-    coordinator.withLock(
-      'sending',
-      (lock) => sendReport(tick, AbortSignal.any([signal, lock.signal])),
-      { signal },
-    ),
-  { onError: (err, tick) => app.log.warn({ err, tick }, 'the report has failed') },
-);
+// One replica runs each tick, one tick at a time, and also those that an outage has missed. If an
+// attempt throws, hangs, crashes or is interrupted by a deploy, the tick runs again. Failures go to
+// the logger.
+const cron = new Cron(SCHEDULE, { timezone: 'UTC' });
+const reports = coordinator.job('reports', (after) => cron.nextRun(after), sendReport, {
+  timeoutMs: 5 * 60_000,
+  backoffMs: 1_000,
+});
 
-async function sendReport(tick: Date, signal: AbortSignal): Promise<void> {
+async function sendReport({ tick, signal }: JobRun): Promise<void> {
   app.log.info({ tick }, 'sending the report');
   try {
     await sleep(Number(REPORT_MS), undefined, { signal });
@@ -72,28 +67,22 @@ async function sendReport(tick: Date, signal: AbortSignal): Promise<void> {
   }
 }
 
-// All replicas have the schedule. The scheduled time is the same for all, so it names the tick.
-const task = schedule(SCHEDULE, async ({ date }) => {
-  await reports.trigger(date);
-  await catchUp();
-});
-// Optional: if no replica runs at the time of the next 60 ticks, they run after the next start.
-const catchUp = (): Promise<void> => reports.expect(task.getNextRuns(60));
-await catchUp();
-
 // Each tenant has one replica. It moves to another one only after this work has ended.
-coordinator.assign('tenants', TENANTS.split(','), async ({ item: tenant, signal, token }) => {
+const tenants = coordinator.assign('tenants', TENANTS.split(','), serveTenant);
+
+async function serveTenant({ item: tenant, signal, token }: AssignedItem): Promise<void> {
   app.log.info({ tenant, token }, 'serving the tenant');
   await once(signal, 'abort');
   app.log.info({ tenant, token }, 'released the tenant');
-});
+}
+
+app.get('/work', async () => ({ tenants: tenants.owned, reports: await reports.status() }));
 
 // The port opens only now, so a deploy waits until this replica is a full member.
 app.get('/readyz', () => 'ok');
 await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' });
 
 async function stop(): Promise<void> {
-  await task.stop();
   await app.close(); // waits for requests
   await node.close(); // aborts the work, waits until it has stopped, and hands the vote on
 }

@@ -2,6 +2,7 @@ import type { RemoteClient } from '../client/remote-client.js';
 import type { Answer } from '../client/types.js';
 import type { Coordinator } from '../coordination/index.js';
 import { RaftkvError } from '../lib/errors.js';
+import { silentLogger } from '../lib/logger.js';
 import type { Input, MessageType } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import {
@@ -76,7 +77,9 @@ export async function withCoordinator<T>(
 ): Promise<T> {
   const coordinate = async (client: RemoteClient): Promise<T> => {
     const { createCoordinator } = await import('../coordination/coordinator.js');
-    const coordinator = createCoordinator({ client, defaultTimeoutMs: globals.commandTimeoutMs });
+    // The commands report a lost lease themselves.
+    const options = { defaultTimeoutMs: globals.commandTimeoutMs, logger: silentLogger };
+    const coordinator = createCoordinator({ client, ...options });
     return work(coordinator, client).finally(() => coordinator.close());
   };
   try {

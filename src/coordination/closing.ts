@@ -5,7 +5,7 @@ import { emitProcessWarning } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { closed } from './errors.js';
 
-/** A lock, a leadership, a claim of `once` or the items of `assign`. */
+/** A lock, a leadership, a claim of `once` a job, or the items of `assign`. */
 interface Held {
   readonly name: string;
 }

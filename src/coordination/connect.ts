@@ -49,13 +49,14 @@ const CONNECT: Rules<ConnectOptions> = {
 export async function connect(options: ConnectOptions): Promise<Coordinator> {
   checkArgument('the options of connect', options, is.object);
   checkOptions('connect', options, CONNECT);
-  const { namespace, defaultTimeoutMs, closeGraceMs, signal, ...connection } = options;
+  const { namespace, defaultTimeoutMs, closeGraceMs, logger, signal, ...connection } = options;
   const coordinator = createCoordinator({
     client: new RemoteClient(connection),
     ownsClient: true,
     namespace,
     defaultTimeoutMs,
     closeGraceMs,
+    logger,
   });
   try {
     await coordinator.status({ signal });

@@ -8,6 +8,7 @@ import type { Random } from '../lib/random.js';
 import type { ProcessInfo } from '../lib/this-process.js';
 import type { Closing } from './closing.js';
 import { closed } from './errors.js';
+import type { CoordinatorLogger } from './logger.js';
 import type { Call } from './types.js';
 
 /** The client and the settings that all recipes share. */
@@ -19,6 +20,7 @@ export interface Context {
   readonly clock: Clock;
   readonly random: Random;
   readonly process: ProcessInfo;
+  readonly logger: CoordinatorLogger;
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;
@@ -26,6 +28,16 @@ export interface Context {
   readonly signal: AbortSignal;
   /** The end of the latest addition to each counter that has one in progress, by full key. */
   readonly additions: Map<string, Promise<void>>;
+  /** The leases that new records of `once` can share. */
+  readonly recordLeases: Set<RecordLease>;
+}
+
+/** A lease for the records of `once` that are written at about the same time. */
+export interface RecordLease {
+  readonly id: bigint;
+  readonly ttlSeconds: number;
+  /** Work that begins later gets another lease. */
+  readonly sharedUntil: number;
 }
 
 /** A context whose operations continue while closing waits for work. */

@@ -25,8 +25,9 @@ import {
   update,
 } from './kv.js';
 import { Lease } from './lease.js';
+import { COORDINATOR_LOGGER, type CoordinatorLogger, processWarnings } from './logger.js';
 import { NamespacedClient } from './namespaced-client.js';
-import { type AssignedItem, Assignment, type AssignOptions, itemHolder } from './recipes/assign.js';
+import { type AssignedItem, Assignment, type AssignOptions, itemKey } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
 import {
@@ -36,7 +37,11 @@ import {
   type LeaderTerm,
   type LeadOptions,
 } from './recipes/election.js';
-import { Job, type JobOptions, type JobRun, tickKey } from './recipes/job.js';
+import { labelledHolder } from './recipes/holder.js';
+import { Job, type JobOptions } from './recipes/job.js';
+import type { Schedule } from './recipes/job-policy.js';
+import type { JobRun } from './recipes/job-run.js';
+import { JobKeys } from './recipes/job-state.js';
 import {
   anyLockOf,
   type Lock,
@@ -69,12 +74,18 @@ export interface CoordinatorOptions {
    * milliseconds. Default: 5000.
    */
   readonly closeGraceMs?: number | undefined;
+  /**
+   * Receives failures of work, lost leases and late jobs. Default: the `logger` of `startNode` if
+   * there is one, and otherwise process warnings.
+   */
+  readonly logger?: CoordinatorLogger | undefined;
 }
 
 export const COORDINATOR: Rules<CoordinatorOptions> = {
   namespace: is.string,
   defaultTimeoutMs: is.number,
   closeGraceMs: is.number,
+  logger: COORDINATOR_LOGGER,
 };
 
 /** The options of {@link createCoordinator}. */
@@ -120,11 +131,13 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
     clock,
     random,
     process,
+    logger: settings.logger ?? processWarnings(clock),
     defaultTimeoutMs,
     deadlines: new Deadlines(clock),
     closing,
     signal: closing.begun,
     additions: new Map(),
+    recordLeases: new Set(),
   };
   let end: Promise<void> | null = null;
   let removeListener = (): void => undefined;
@@ -391,18 +404,19 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Takes part in a job whose ticks a schedule triggers. One replica runs `work` for each tick,
-   * like {@link Coordinator.once}. A tick stays pending until `work` has returned: if it throws, is
-   * aborted or its process dies, a replica with this job runs it again, also one that starts later.
+   * Runs `work` for each tick of a schedule on one of the replicas that call this with the same
+   * name: one tick at a time, the oldest first, and also the ticks that an outage has missed. If
+   * `work` throws, times out or its process dies, it runs again, up to `maxAttempts` times.
    *
+   * @param schedule returns the first tick after a time
    * @example
    * ```ts
-   * const invoices = coordinator.job('invoices', ({ tick, signal }) => send(tick, { signal }));
-   * schedule('0 3 * * *', ({ date }) => invoices.trigger(date));
+   * const nightly = new Cron('0 3 * * *', { timezone: 'UTC' }); // from the package croner
+   * coordinator.job('invoices', (after) => nightly.nextRun(after), sendInvoices);
    * ```
    */
-  job(name: string, work: (run: JobRun) => unknown, options?: JobOptions): Job {
-    return new Job(this.#context, name, work, options);
+  job(name: string, schedule: Schedule, work: (run: JobRun) => unknown, options?: JobOptions): Job {
+    return new Job(this.#context, name, schedule, work, options);
   }
 
   /**
@@ -448,16 +462,16 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
       // Names and items can both contain slashes.
       for (const { index } of name.matchAll(/\//g)) {
         const [recipe, part] = [name.slice(0, index), name.slice(index + 1)];
-        holder ??= await itemHolder(context, operation, recipe, part);
-        holder ??= await claimHolder(context, operation, tickKey(recipe, part));
+        holder ??= await labelledHolder(context, operation, itemKey(recipe, part));
+        holder ??= await labelledHolder(context, operation, new JobKeys(recipe).runs + part);
       }
       return holder;
     });
   }
 
   /**
-   * Campaigns and runs `work` while it leads. After a loss, waits until `work` has ended, ignores
-   * its result, and campaigns again.
+   * Campaigns and runs `work` while it leads. After a loss, waits up to ten seconds until `work` has
+   * ended, ignores its result, and campaigns again.
    *
    * Ends like `work` if that ends while it leads. When `options.signal` fires or the coordinator is
    * closed, it aborts `term.signal`, waits for `work`, resigns and resolves. Then it rejects only

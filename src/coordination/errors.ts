@@ -12,6 +12,7 @@ import type { Holder } from './types.js';
  * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
  * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
+ * | COORDINATION_GAVE_UP      | a job has given up a tick                                      |
  * | COORDINATION_BAD_VALUE    | the codec rejects a value                                      |
  * | COORDINATION_BAD_ARGUMENT | an unknown option, or an invalid argument                      |
  */
@@ -22,6 +23,7 @@ export type CoordinationErrorCode =
   | 'COORDINATION_LOCK_TIMEOUT'
   | 'COORDINATION_LEASE_LOST'
   | 'COORDINATION_REASSIGNED'
+  | 'COORDINATION_GAVE_UP'
   | 'COORDINATION_BAD_VALUE'
   | 'COORDINATION_BAD_ARGUMENT';
 

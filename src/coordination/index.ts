@@ -13,11 +13,14 @@ export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordi
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
+export type { CoordinatorLogger } from './logger.js';
 export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.js';
 export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';
 export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
-export type { Job, JobOptions, JobRun } from './recipes/job.js';
+export type { Job, JobOptions, JobStatus, TickStatus } from './recipes/job.js';
+export type { Schedule } from './recipes/job-policy.js';
+export type { JobRun } from './recipes/job-run.js';
 export type {
   Lock,
   LockOptions,

@@ -27,6 +27,7 @@ export class Lease implements AsyncDisposable {
   /** The same ID as the etcd API takes it. */
   readonly leaseId: bigint;
   readonly #context: Context;
+  readonly #name: string | undefined;
   readonly #over = new AbortController();
   readonly #deadlineId: number;
   #ttlMs: number;
@@ -36,7 +37,14 @@ export class Lease implements AsyncDisposable {
   #lastFailure: unknown;
   #end: Promise<void> | null = null;
 
-  private constructor(context: Context, leaseId: bigint, ttlSeconds: number, grantedAt: number) {
+  private constructor(
+    context: Context,
+    leaseId: bigint,
+    ttlSeconds: number,
+    grantedAt: number,
+    name: string | undefined,
+  ) {
+    this.#name = name;
     this.#context = context;
     this.leaseId = leaseId;
     this.id = formatPaddedId(leaseId);
@@ -49,9 +57,15 @@ export class Lease implements AsyncDisposable {
 
   /**
    * @param ttlMs rounded up to seconds, and to the server's minimum
+   * @param name what the lease is for, for the log
    * @internal
    */
-  static async grant(context: Context, ttlMs: number, operation: Operation): Promise<Lease> {
+  static async grant(
+    context: Context,
+    ttlMs: number,
+    operation: Operation,
+    name?: string,
+  ): Promise<Lease> {
     for (;;) {
       const grantedAt = context.clock.now();
       // If the client repeats the request, unused leases can remain until they expire.
@@ -60,9 +74,9 @@ export class Lease implements AsyncDisposable {
         0n,
         operation.repeatable,
       );
-      const lease = new Lease(context, ID, TTL, grantedAt);
-      if (!lease.signal.aborted) return lease;
-      void lease.close(); // the response was late
+      const isLate = context.clock.now() >= grantedAt + TTL * 1_000 * VALID_FRACTION;
+      if (!isLate) return new Lease(context, ID, TTL, grantedAt, name);
+      void revoke(context, ID);
     }
   }
 
@@ -122,6 +136,7 @@ export class Lease implements AsyncDisposable {
     if (this.#over.signal.aborted) return;
     const error = leaseLost(why, cause);
     this.#abort(error);
+    this.#context.logger.warn({ lease: this.id, holds: this.#name, err: error }, 'lost a lease');
     if (leaseLostChannel.hasSubscribers) leaseLostChannel.publish({ lease: this.id, error });
   }
 
@@ -187,7 +202,7 @@ export function rethrowAsLost(thrown: unknown): never {
     : thrown;
 }
 
-function secondsOf(ttlMs: number): number {
+export function secondsOf(ttlMs: number): number {
   return Math.max(1, Math.ceil(ttlMs / 1_000));
 }
 

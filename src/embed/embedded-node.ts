@@ -14,7 +14,7 @@ import {
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
-import { silentLogger } from '../lib/logger.js';
+import { type Logger, silentLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
@@ -92,6 +92,7 @@ const TAKEOVER_TIMEOUT_MS = 60_000;
 export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly #link: MemberLink;
   readonly #stopTimeoutMs: number;
+  readonly #applicationLogger: Logger | undefined;
   readonly #clock = new BootClock();
   /** Aborted, with the reason, when the member has failed or the node is closed. */
   readonly #stopped: AbortController;
@@ -101,8 +102,14 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   #closing: Promise<void> | null = null;
 
   /** @internal */
-  constructor(link: MemberLink, shutdownGraceMs: number, stopped: AbortController) {
+  constructor(
+    link: MemberLink,
+    shutdownGraceMs: number,
+    stopped: AbortController,
+    logger: Logger | undefined,
+  ) {
     super();
+    this.#applicationLogger = logger;
     this.#link = link;
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
@@ -175,6 +182,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const [channel, client] = this.#connect(user, {});
     const coordinator = createCoordinator({
       ...rest,
+      logger: rest.logger ?? this.#applicationLogger,
       client,
       clock: this.#clock,
       ownsClient: true,
@@ -368,7 +376,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const plan = { options: { ...given, ...storage }, isTemporary };
   const node = await shareNode(plan.options, signal, async (stopped) => {
     const link = await MemberLink.open(plan, logger, signal);
-    return new EmbeddedNode(link, config.shutdownGraceMs, stopped);
+    return new EmbeddedNode(link, config.shutdownGraceMs, stopped, options.logger);
   });
   const onError = (thrown: unknown): void =>
     logger.error({ err: asError(thrown) }, 'failed to close the node');

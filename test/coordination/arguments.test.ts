@@ -18,7 +18,7 @@ async function allFail(calls: readonly (() => unknown)[], error: object): Promis
 test('an unknown option is an error in every call, before a request is sent', async () => {
   const { coordinator: c, channel } = world().join();
   const [map, registration] = [await c.mirror('m'), await c.register('r', 'v')];
-  const job = c.job('j', work);
+  const job = c.job('j', () => null, work);
   await settle();
   channel.requests.length = 0;
   await allFail(
@@ -46,9 +46,9 @@ test('an unknown option is an error in every call, before a request is sent', as
       () => c.tryLock('k', UNKNOWN),
       () => c.withLock('k', work, UNKNOWN),
       () => c.once('k', work, UNKNOWN),
-      () => c.job('k', work, UNKNOWN),
-      () => job.trigger(new Date(0), UNKNOWN),
-      () => job.expect([], UNKNOWN),
+      () => c.job('k', () => null, work, UNKNOWN),
+      () => job.retry(new Date(0), UNKNOWN),
+      () => job.status(UNKNOWN),
       () => c.assign('k', [], work, UNKNOWN),
       () => c.holder('k', UNKNOWN),
       () => c.lead('k', work, UNKNOWN),
@@ -96,6 +96,9 @@ test('an argument that could be misread is an error, before a request is sent', 
       () => c.lead('k', {} as never, work as never),
       () => c.once(missing, work),
       () => c.once('k', work, { keepMs: Infinity }),
+      () => c.job('k', '* * * * *' as never, work),
+      () => c.job('k', () => null, work, { concurrency: 101 }),
+      () => c.job('k', () => null, work, { catchUpWindowMs: 1 }),
       () => c.assign('k', 'abc', work),
       () => c.assign('k', [1 as never], work),
       () => c.assign('k', ['\ud800'], work),

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { AssignedItem, AssignOptions } from '../../src/client.js';
 import { until } from '../until.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, never, watched, world } from './support.js';
 
 const itemsUpTo = (count: number) => Array.from({ length: count }, (_, index) => `t${index}`);
 
@@ -46,15 +46,16 @@ test('only the items of the replica that comes or goes move, with one lease each
     all.push(start(items));
     await run(500);
     assert.deepEqual(
-      all.map(({ owned }) => owned.size),
+      all.map(({ owned }) => owned.size).sort((a, b) => b - a),
       sizes,
     );
-    assert.deepEqual([counts.starts, cluster.leases.size], [sizes.at(-1), sizes.length]);
+    assert.deepEqual([counts.starts, cluster.leases.size], [all.at(-1)?.owned.size, sizes.length]);
   }
   counts.starts = 0;
   await all[1]?.coordinator.close();
   await run(500);
-  assert.deepEqual([counts.starts, ...all.map(({ owned }) => owned.size)], [50, 67, 0, 67, 66]);
+  const sizes = all.map(({ owned }) => owned.size).sort();
+  assert.deepEqual([counts.starts, sizes], [50, [0, 66, 67, 67]]);
 });
 
 test('an item moves only after its work has ended, with a greater token', async () => {
@@ -102,13 +103,8 @@ test('an item has an owner as long as any replica lists it', async () => {
   const { cluster, owners, start, run } = replicas();
   const [one, other] = [start(['a', 'b', 'old']), start(['b', 'a', 'new', 'new'])];
   await run(500);
-  assert.deepEqual(
-    [[...one.owned].sort(), [...other.owned].sort()],
-    [
-      ['a', 'old'],
-      ['b', 'new'],
-    ],
-  );
+  assert.deepEqual([one.owned.size, other.owned.size], [2, 2]);
+  assert.ok(one.owned.has('old') && other.owned.has('new'));
   one.assignment.update(new Set(['a', 'b']));
   other.assignment.update([]);
   await run(500);
@@ -181,13 +177,65 @@ test('holder() names the owner of an item', async () => {
   assert.equal(await coordinator.holder('a/eu'), undefined);
 });
 
-test('items whose work ignores its signal cause one warning', async (t) => {
+test('without a logger, items whose work ignores its signal cause one warning', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { start, run } = replicas(() => 15_000);
-  start(itemsUpTo(10));
-  await run(500);
-  const { owned } = start(itemsUpTo(10));
-  await run(16_000);
-  assert.deepEqual([owned.size, warn.mock.callCount()], [5, 1]);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^item t\d of a still runs 10000 ms/);
+  const { clock, join } = world();
+  const { coordinator } = join({ logger: undefined });
+  const assignment = coordinator.assign('a', itemsUpTo(10), never);
+  await clock.run(500);
+  assignment.update([]);
+  await clock.run(16_000);
+  const warnings = warn.mock.calls.map((call) => String(call.arguments[0]));
+  assert.equal(warnings.length, 1);
+  assert.match(warnings.join(), /^work still runs after its signal has fired .*"item":"t0"/);
+});
+
+test('stuck work on each replica delays only its own item after an outage', async () => {
+  const { clock, join, log } = world();
+  const items = itemsUpTo(300);
+  const all = [0, 1, 2].map(() => {
+    const { coordinator, channel } = join();
+    const served = new Set<string>();
+    let stuck: string | undefined;
+    const assignment = coordinator.assign('a', items, async ({ item, signal }) => {
+      served.add(item);
+      await new Promise((resolve) => signal.addEventListener('abort', resolve));
+      served.delete(item);
+      if ((stuck ??= item) === item) await never();
+    });
+    return { channel, served, assignment };
+  });
+  const countServed = () => all.reduce((sum, { served }) => sum + served.size, 0);
+  await clock.run(1_000);
+  for (const { channel } of all) channel.fate = () => 'noLeader';
+  await clock.run(11_000);
+  assert.deepEqual(all[0]?.assignment.owned, []);
+  for (const { channel } of all) channel.fate = () => 'done';
+  await clock.run(3_000);
+  assert.ok(countServed() >= 297, `${countServed()} items are served`);
+  await clock.run(10_000);
+  assert.equal(countServed(), 300);
+  for (const { assignment, served } of all) assert.deepEqual(new Set(assignment.owned), served);
+  const lost = log.with('lost all items of this replica').map((line) => line['items']);
+  assert.deepEqual(lost, [100, 100, 100]);
+  assert.equal(log.with('work still runs after its signal has fired').length, 3);
+});
+
+test('assignments with one item each go to different replicas', async () => {
+  const { clock, join } = world();
+  const counts = [];
+  for (let replica = 0; replica < 3; replica++) {
+    const { coordinator } = join();
+    const running = new Set<string>();
+    for (const name of itemsUpTo(30)) {
+      coordinator.assign(name, ['only'], ({ signal }) => {
+        running.add(name);
+        signal.addEventListener('abort', () => running.delete(name));
+      });
+    }
+    counts.push(running);
+    await clock.run(500);
+  }
+  const sizes = counts.map(({ size }) => size);
+  assert.ok(sizes.every((size) => size >= 5) && sizes.reduce((a, b) => a + b) === 30, sizes.join());
 });

@@ -1,33 +1,76 @@
 import assert from 'node:assert/strict';
-import { type Claim, createCoordinator } from '../../src/client.js';
-import { hasCode } from '../../src/coordination/errors.js';
+import { type Claim, createCoordinator, type JobRun } from '../../src/client.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
+import { backUp, codeOf, every, Log, never } from './support.js';
 
 /*
  * The replicas of a service, each with its own member, run a job and share items while they are
- * deployed, crash and are cut off.
+ * deployed, crash and are cut off, and while the cluster is restored. Some of their work hangs,
+ * throws, or crashes its replica. One of them has a wrong clock.
  */
 
 const TTL_MS = 3_000;
 const TICK_MS = 2_000;
 /** Less than the time between the signal of a lease and its expiry. */
 const CHECK_MS = 100;
+const PATIENT = { limitMs: 600_000 };
+const MAX_ATTEMPTS = 3;
+const WRONG_CLOCK_MS = 3_600_000;
+/** The errors that the faults and the bugs of the work explain. */
+const EXPECTED_ERRORS = /^(a bug|COORDINATION_(LEASE_LOST|TIMEOUT|GAVE_UP))$/;
 const ITEMS = Array.from({ length: 30 }, (_, index) => `item ${index}`);
+
+/** By the number of a tick, modulo BUG_PERIOD. */
+const BUGS: Readonly<Record<number, 'throws' | 'crashes' | 'hangs'>> = {
+  3: 'throws',
+  7: 'crashes',
+  11: 'hangs',
+};
+const BUG_PERIOD = 60;
+
+function isLost(claim: Claim): boolean {
+  try {
+    claim.throwIfLost();
+    return false;
+  } catch {
+    return true;
+  }
+}
 
 /** What has happened, and the rules that it must follow. */
 class Ledger {
   readonly violations: string[] = [];
   /** The replica that works on each tick or item. */
   readonly working = new Map<string, Replica>();
-  readonly begun = new Set<string>();
-  readonly completed = new Set<string>();
+  /** The ticks that have begun, in the order of their first attempts. */
+  readonly begun = new Map<number, { failures: number }>();
+  readonly completed = new Set<number>();
+  /** The replicas that their work has crashed. */
+  readonly crashed: Replica[] = [];
+  hasBugs = true;
+  /** Until the replicas notice a restore, the keys of the backup can give their work to others. */
+  restoredAt = -Infinity;
   itemStarts = 0;
   readonly #tokens = new Map<string, number>();
 
+  constructor(private readonly cluster: TestCluster) {}
+
+  beginTick(tick: number): { failures: number } {
+    const latest = [...this.begun.keys()].at(-1) ?? 0;
+    if (tick < latest) this.violations.push(`tick ${tick} runs after ${latest}`);
+    if (tick > this.cluster.now) this.violations.push(`tick ${tick} runs early`);
+    const counts = this.begun.get(tick) ?? { failures: 0 };
+    if (counts.failures >= MAX_ATTEMPTS) this.violations.push(`tick ${tick} runs too often`);
+    this.begun.set(tick, counts);
+    return counts;
+  }
+
   async work(replica: Replica, what: string, { token }: Claim, body: () => Promise<void>) {
-    if (this.working.has(what)) this.violations.push(`${what} runs twice at the same time`);
+    const isAfterRestore = this.cluster.now < this.restoredAt + TTL_MS;
+    if (this.working.has(what) && !isAfterRestore)
+      this.violations.push(`${what} runs twice at the same time`);
     if (token <= (this.#tokens.get(what) ?? 0)) this.violations.push(`${what} has an old token`);
     this.#tokens.set(what, token);
     this.working.set(what, replica);
@@ -47,21 +90,26 @@ class Replica {
 
   constructor(
     private readonly cluster: TestCluster,
-    member: number,
+    readonly member: number,
     private readonly random: SeededRandom,
     private readonly ledger: Ledger,
   ) {
     const { clock } = cluster;
-    const process = { host: `n${member + 1}`, pid: 1, unixMs: () => cluster.now };
+    const skewMs = member === 2 ? WRONG_CLOCK_MS : 0;
+    const process = { host: `n${member + 1}`, pid: 1, unixMs: () => cluster.now + skewMs };
     this.#client = cluster.client(member);
-    this.#coordinator = createCoordinator({ client: this.#client, clock, random, process });
+    const options = { client: this.#client, clock, random, process, logger: new Log() };
+    this.#coordinator = createCoordinator(options);
     const onError = (error: Error): void => {
-      const isLost = hasCode(error, 'COORDINATION_LEASE_LOST');
-      if (this.isUp && !isLost) ledger.violations.push(String(error));
+      if (this.isUp && !EXPECTED_ERRORS.test(codeOf(error))) ledger.violations.push(String(error));
     };
-    const options = { ttlMs: TTL_MS, onError };
-    this.job = this.#coordinator.job('job', (run) => this.#runTick(run, run.tick), options);
-    this.#coordinator.assign('job', ITEMS, (owned) => this.#runItem(owned, owned.item), options);
+    const shared = { ttlMs: TTL_MS, onError };
+    const limits = { maxAttempts: MAX_ATTEMPTS, backoffMs: 500, timeoutMs: TICK_MS };
+    this.job = this.#coordinator.job('job', every(TICK_MS), (run) => this.#runTick(run), {
+      ...shared,
+      ...limits,
+    });
+    this.#coordinator.assign('job', ITEMS, (owned) => this.#runItem(owned, owned.item), shared);
   }
 
   async close(): Promise<void> {
@@ -77,32 +125,44 @@ class Replica {
     this.#client.close();
   }
 
-  #runTick(claim: Claim, tick: Date): Promise<void> {
-    const what = tick.toISOString();
-    this.ledger.begun.add(what);
-    return this.ledger.work(this, what, claim, async () => {
-      await this.cluster.clock.sleep(this.random.real(0, 2 * TICK_MS), claim.signal);
-      if (claim.signal.aborted) await this.#stopSlowly(claim);
-      else this.ledger.completed.add(what);
+  async #runTick(run: JobRun): Promise<void> {
+    const { cluster, ledger, random } = this;
+    const tick = run.tick.getTime();
+    const counts = ledger.beginTick(tick);
+    // Each of these ticks has its bug in all attempts.
+    const bug = ledger.hasBugs ? BUGS[(tick / TICK_MS) % BUG_PERIOD] : undefined;
+    if (bug === 'throws' || bug === 'crashes') counts.failures++;
+    if (bug === 'crashes') ledger.crashed.push(this);
+    if (bug === 'crashes') this.crash();
+    if (bug === 'throws') throw new Error('a bug');
+    if (bug !== undefined) return never();
+    // All ticks have one name here, because only one may run at a time.
+    await ledger.work(this, 'a tick', run, async () => {
+      await cluster.clock.sleep(random.real(0, TICK_MS / 3), run.signal);
+      if (run.signal.aborted) await this.#stopSlowly(run);
+      else ledger.completed.add(tick);
     });
   }
 
-  #runItem(claim: Claim, item: string): Promise<void> {
-    this.ledger.itemStarts++;
-    return this.ledger.work(this, item, claim, async () => {
-      await new Promise<void>((resolve) => onAbort(claim.signal, resolve));
-      await this.#stopSlowly(claim);
-    });
+  async #runItem(claim: Claim, item: string): Promise<void> {
+    const { ledger, random } = this;
+    ledger.itemStarts++;
+    if (ledger.hasBugs && random.chance(0.05)) throw new Error('a bug');
+    await ledger
+      .work(this, item, claim, async () => {
+        await new Promise<void>((resolve) => onAbort(claim.signal, resolve));
+        await this.#stopSlowly(claim);
+      })
+      .catch(async (thrown: unknown) => {
+        if (ledger.hasBugs && item === ITEMS[0] && isLost(claim)) await never();
+        throw thrown;
+      });
   }
 
   /** Goes on for a while after the signal, as long as it has the right to. Always throws. */
   async #stopSlowly(claim: Claim): Promise<void> {
     for (let steps = this.random.below(8); steps > 0 && this.isUp; steps--) {
-      try {
-        claim.throwIfLost();
-      } catch {
-        break;
-      }
+      if (isLost(claim)) break;
       await this.cluster.clock.sleep(CHECK_MS);
     }
     claim.signal.throwIfAborted();
@@ -113,27 +173,24 @@ class Replica {
 export async function playDeploys(seed: number, faults: number): Promise<void> {
   await using cluster = await testCluster({ seed, heartbeatIntervalMs: 200 });
   const random = new SeededRandom(BigInt(seed));
-  const ledger = new Ledger();
+  const ledger = new Ledger(cluster);
   const members = [0, 1, 2];
   const start = (member: number) => new Replica(cluster, member, random, ledger);
   const replicas = members.map(start);
   const at = (member: number) => replicas[member] as Replica;
 
-  const recorded = new Set<string>();
-  const stopTicks = new AbortController();
-  const tickRepeatedly = async (): Promise<void> => {
-    while (!stopTicks.signal.aborted) {
-      const tick = new Date(cluster.now);
-      for (const replica of replicas.filter(({ isUp }) => isUp)) {
-        replica.job.trigger(tick).then(
-          () => recorded.add(tick.toISOString()),
-          (error) => hasCode(error, 'COORDINATION_CLOSED') || ledger.violations.push(`${error}`),
-        );
-      }
-      await cluster.clock.sleep(TICK_MS, stopTicks.signal);
+  const restart = (member: number): void => {
+    if (!at(member).isUp) replicas[member] = start(member);
+  };
+
+  const stopped = new AbortController();
+  const restartCrashed = async (): Promise<void> => {
+    while (!stopped.signal.aborted) {
+      await cluster.clock.sleep(500, stopped.signal);
+      for (const { member } of ledger.crashed.splice(0)) restart(member);
     }
   };
-  void tickRepeatedly();
+  void restartCrashed();
 
   const shareOf = (replica: Replica) =>
     ITEMS.filter((item) => ledger.working.get(item) === replica).length;
@@ -147,7 +204,7 @@ export async function playDeploys(seed: number, faults: number): Promise<void> {
     async deploy(): Promise<void> {
       for (const member of members) {
         await cluster.run(at(member).close());
-        replicas[member] = start(member);
+        restart(member);
         await cluster.advance(random.real(0, 1_000));
       }
     },
@@ -161,13 +218,20 @@ export async function playDeploys(seed: number, faults: number): Promise<void> {
       await pause();
       for (const member of victims) {
         cluster.restart(member);
-        replicas[member] = start(member);
+        restart(member);
       }
     },
     async partition(): Promise<void> {
       cluster.partition([random.below(3)], ...(random.chance(0.3) ? [[0], [1], [2]] : []));
       await pause();
       cluster.heal();
+    },
+    async restore(): Promise<void> {
+      await cluster.settle();
+      const restore = await backUp(cluster);
+      await cluster.advance(random.real(0, 12 * TICK_MS));
+      ledger.restoredAt = cluster.now;
+      await restore();
     },
   };
   const order = Object.values(kinds);
@@ -176,14 +240,25 @@ export async function playDeploys(seed: number, faults: number): Promise<void> {
     await cluster.advance(random.real(0, TTL_MS));
   }
 
-  stopTicks.abort();
+  // Each kind of bug has happened.
+  await cluster.until(
+    () => ledger.begun.size > 0 && Math.max(...ledger.begun.keys()) > 11 * TICK_MS,
+    PATIENT,
+  );
+  ledger.hasBugs = false;
   // Leases of the last fault end.
   await cluster.settle();
   await cluster.advance(2 * TTL_MS);
+  stopped.abort();
   await untilEven();
-  const isComplete = (tick: string) => ledger.completed.has(tick);
-  await cluster.until(() => [...ledger.begun, ...recorded].every(isComplete));
-  assert.ok(ledger.completed.size > 0);
+  // Each tick is complete, or is listed as failed.
+  const end = cluster.now;
+  await cluster.until(() => Math.max(...ledger.completed) > end, PATIENT);
+  const { failed } = await cluster.run(at(0).job.status());
+  const accounted = new Set([...ledger.completed, ...failed.map(({ tick }) => tick.getTime())]);
+  for (let tick = Math.min(...accounted); tick <= end; tick += TICK_MS) {
+    assert.ok(accounted.has(tick), `tick ${tick} is lost`);
+  }
 
   // A third of the items move when one of three replicas goes, and when it comes.
   const leaving = random.below(3);

@@ -41,6 +41,8 @@ export class FakeCluster {
   /** The number of reads. */
   reads = 0;
   readonly leases = new Map<bigint, { readonly ttlSeconds: number; until: number }>();
+  /** Like `--max-leases-per-user`. */
+  maxLeases = Infinity;
   readonly #kvs = new Map<string, KeyValue>();
   readonly #history: Event[] = [];
   readonly #watches = new Set<(events: readonly Event[]) => void>();
@@ -123,6 +125,12 @@ export class FakeCluster {
 
   grant(ttlSeconds: number, wanted = 0n): { readonly ID: bigint; readonly TTL: number } {
     const TTL = Math.max(ttlSeconds, MIN_TTL_SECONDS);
+    if (this.leases.has(wanted)) {
+      throw new ChannelError(Status.FAILED_PRECONDITION, EtcdError.leaseExists);
+    }
+    if (this.leases.size >= this.maxLeases) {
+      throw new ChannelError(Status.FAILED_PRECONDITION, 'raftkv: the user has too many leases');
+    }
     const ID = wanted || ++this.#lastLease;
     this.leases.set(ID, { ttlSeconds: TTL, until: this.clock.now() + TTL * 1_000 });
     return { ID, TTL };
@@ -138,6 +146,15 @@ export class FakeCluster {
     if (!this.leases.delete(id)) throw new ChannelError(Status.NOT_FOUND, EtcdError.leaseNotFound);
     for (const [key, kv] of this.#kvs) if (kv.lease === id) this.#remove(key);
     this.#commit();
+  }
+
+  /** Discards the history, as an automatic compaction does. */
+  compact(): void {
+    this.compactRevision = this.revision;
+    this.#history.splice(
+      0,
+      this.#history.findIndex(({ kv }) => kv?.modRevision === this.revision),
+    );
   }
 
   /** Ends the leases whose time is over. */

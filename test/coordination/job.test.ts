@@ -1,160 +1,322 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { JobRun } from '../../src/client.js';
+import type { JobOptions, JobRun, Schedule } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, every, never, watched, world } from './support.js';
 
 const MINUTE_MS = 60_000;
+const HOUR_MS = 60 * MINUTE_MS;
 const minute = (count: number) => new Date(count * MINUTE_MS);
-const pendingIn = (keys: string[]) => keys.filter((key) => key.includes('@raftkv/job/pending'));
+const minutes = (from: number, to: number) =>
+  Array.from({ length: to - from + 1 }, (_, index) => from + index);
+const fail = () => Promise.reject(new Error('down'));
 
-test('a tick that each replica of a rolling deploy aborts is completed by a new one', async () => {
-  const { clock, cluster, join } = world();
-  const events: string[] = [];
-  const start = (name: string) => {
-    const { coordinator } = join();
-    const job = coordinator.job('reports', async ({ signal }) => {
-      events.push(`${name} begins`);
-      await clock.sleep(20_000, signal);
-      signal.throwIfAborted();
-      events.push(`${name} completes`);
-    });
-    return { coordinator, job };
+/** Replicas of a job that ticks each minute. The clock begins at one second. */
+function replicas(options: JobOptions = {}) {
+  const here = world();
+  /** The minute of each attempt that has begun, and of each that has returned. */
+  const [begun, done]: [number[], number[]] = [[], []];
+  const errors: string[] = [];
+  const start = (
+    work: (run: JobRun) => unknown = () => undefined,
+    { skewMs = 0, schedule = every(MINUTE_MS) }: { skewMs?: number; schedule?: Schedule } = {},
+  ) => {
+    const joined = here.join({ skewMs });
+    const counted = async (run: JobRun): Promise<void> => {
+      begun.push(run.tick.getTime() / MINUTE_MS);
+      await work(run);
+      done.push(run.tick.getTime() / MINUTE_MS);
+    };
+    const onError = (error: Error) => errors.push(codeOf(error));
+    const job = joined.coordinator.job('j', schedule, counted, { onError, ...options });
+    return { ...joined, job };
   };
-  const old = [start('a'), start('b')];
-  await Promise.all(old.map(({ job }) => job.trigger(minute(0))));
-  for (const { coordinator } of old) {
-    await clock.run(5_000);
+  const takes = (ms: number) => async (run: JobRun) => {
+    await here.clock.sleep(ms, run.signal);
+    run.signal.throwIfAborted();
+  };
+  /** Begins the job, and lets `ms` pass without a replica. */
+  const outage = async (ms: number): Promise<void> => {
+    const { coordinator } = start();
+    await here.clock.run(5_000);
     await coordinator.close();
-  }
-  await clock.run(MINUTE_MS);
-  start('c');
-  await clock.run(20_001);
-  assert.deepEqual(events, ['a begins', 'b begins', 'c begins', 'c completes']);
-  assert.deepEqual(cluster.keys(), ['reports/@raftkv/job/ticks/1970-01-01T00:00:00.000Z']);
-});
-
-test('a tick that fails is repeated with growing pauses, until it is older than keepMs', async () => {
-  const { clock, cluster, join } = world();
-  const failures: string[] = [];
-  const onError = (error: Error) => failures.push(`${clock.now()} ${codeOf(error)}`);
-  const work = () => Promise.reject(new Error('down'));
-  const job = join().coordinator.job('j', work, { keepMs: 5_000, onError });
-  await job.trigger(minute(0));
-  await clock.run(MINUTE_MS);
-  assert.deepEqual(failures, ['1000 down', '2000 down', '4000 down', '8000 COORDINATION_TIMEOUT']);
-  assert.deepEqual(cluster.keys(), []);
-});
-
-test('a failure is a warning by default, and deleting the pending key ends the attempts', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, cluster, join } = world();
-  await join()
-    .coordinator.job('j', () => Promise.reject(new Error('down')))
-    .trigger(minute(0));
-  await settle();
-  cluster.delete('j/@raftkv/job/pending/1970-01-01T00:00:00.000Z');
-  await clock.run(10_000);
-  const warnings = warn.mock.calls.map((call) => call.arguments[0]);
-  assert.deepEqual(warnings, ['job j has failed: down']);
-});
-
-test('data and other names do not disturb a job', async () => {
-  const { cluster, join } = world();
-  const { coordinator } = join();
-  cluster.put(`j/${minute(0).toISOString()}`, 'data');
-  cluster.put('j/@raftkv/job/pending/1', '');
-  await coordinator.once(`j/${minute(1).toISOString()}`, () => 0);
-  const runs: string[] = [];
-  for (const name of ['j', 'j/@pending']) {
-    const job = coordinator.job(name, ({ tick }) => runs.push(`${name} ${tick.getTime()}`));
-    for (const tick of [0, 1]) await job.trigger(minute(tick));
-  }
-  await settle();
-  assert.deepEqual(runs.sort(), ['j 0', 'j 60000', 'j/@pending 0', 'j/@pending 60000']);
-  assert.equal(pendingIn(cluster.keys()).length, 1);
-  assert.throws(() => coordinator.namespace('j/').job('@raftkv', () => 0), /is reserved/);
-});
-
-test('a run has a holder, and causes a warning if it ignores its signal', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, join } = world();
-  const { coordinator } = join();
-  const job = coordinator.job('j', () => clock.sleep(MINUTE_MS));
-  await assert.rejects(job.trigger(new Date(NaN)), /must be a valid Date, not an invalid Date/);
-  await job.trigger(minute(0));
-  await clock.run(20_000);
-  assert.equal((await coordinator.holder(`j/${minute(0).toISOString()}`))?.pid, 1);
-  const closing = watched(job.close());
-  assert.equal(warn.mock.callCount(), 0);
-  await clock.run(10_001);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^tick 1970\S+ of j still runs 10000 ms/);
-  await clock.run(MINUTE_MS);
-  assert.deepEqual([closing.isPending, warn.mock.callCount()], [false, 1]);
-});
-
-test('trigger waits for an unavailable cluster', async () => {
-  const { clock, join } = world();
-  const { coordinator, channel } = join();
-  let runs = 0;
-  const job = coordinator.job('j', () => runs++);
-  channel.fate = () => 'noLeader';
-  void job.trigger(minute(0));
-  await clock.run(10_000);
-  channel.fate = () => 'done';
-  await clock.run(1_000);
-  assert.equal(runs, 1);
-});
-
-test('expect catches up on announced ticks that have passed within keepMs', async () => {
-  const { clock, cluster, join } = world();
-  const ticks: number[] = [];
-  const work = ({ tick }: JobRun) => ticks.push(tick.getTime() / MINUTE_MS);
-  const start = () => join().coordinator.job('j', work, { keepMs: 2.5 * MINUTE_MS });
-  const first = start();
-  await first.expect([1, 2, 3, 4, 5].map(minute));
-  await first.close();
-  clock.jump(4 * MINUTE_MS);
-  cluster.put(`j/@raftkv/job/ticks/${minute(3).toISOString()}`, 'done');
-  await Promise.all([start(), start()].map((job) => job.expect([minute(6)])));
-  await settle();
-  // 1 is too old, 3 is done, and 5 is no longer in the schedule.
-  assert.deepEqual(ticks.sort(), [2, 4]);
-  clock.jump(1.5 * MINUTE_MS);
-  await start().expect([]);
-  await settle();
-  assert.deepEqual(ticks, [2, 4]);
-});
-
-test('expect catches up on a tick that two schedules have in common', async () => {
-  const { clock, join } = world();
-  const ticks: Date[] = [];
-  const job = join().coordinator.job('j', ({ tick }) => ticks.push(tick));
-  await job.expect([1, 2, 2].map(minute));
-  clock.jump(3 * MINUTE_MS);
-  await job.expect([]);
-  await settle();
-  assert.deepEqual(ticks, [1, 2].map(minute));
-});
-
-test('expect ends with few requests after a long outage, while others announce too', async () => {
-  const { clock, cluster, join } = world();
-  const { coordinator, channel } = join();
-  const job = coordinator.job('j', () => undefined);
-  await job.close();
-  const missed = Array.from({ length: 100 }, (_, number) => minute(number));
-  await job.expect(missed);
-  clock.jump(100 * MINUTE_MS);
-  let requests = 0;
-  channel.fate = () => {
-    if (++requests > 1) cluster.put('j/@raftkv/job/expected', minute(100 + requests).toISOString());
-    return requests > 10 ? 'noLeader' : 'done';
+    here.clock.tick(ms);
   };
-  const expecting = watched(job.expect([minute(200)]));
-  await settle();
-  assert.deepEqual([expecting.isPending, expecting.error], [false, undefined]);
-  assert.equal(
-    cluster.keys().filter((key) => key.startsWith('j/@raftkv/job/pending/')).length,
-    100,
+  return { ...here, begun, done, errors, start, takes, outage };
+}
+
+test('deploys hand a tick over at once, and use none of its attempts', async () => {
+  const { clock, begun, done, errors, start, takes } = replicas({ maxAttempts: 1 });
+  let replica = start(takes(20_000));
+  await clock.run(MINUTE_MS);
+  for (let deploy = 0; deploy < 3; deploy++) {
+    const next = start(takes(20_000));
+    await clock.run(5_000);
+    await replica.coordinator.close();
+    replica = next;
+  }
+  await clock.run(20_001);
+  assert.deepEqual([begun, done, errors], [[1, 1, 1, 1], [1], []]);
+});
+
+test('a deploy uses no attempt of work that outlasts closeGraceMs', async (t) => {
+  t.mock.method(process, 'emitWarning', () => undefined);
+  const { clock, done, start } = replicas({ maxAttempts: 1 });
+  const { coordinator } = start(never);
+  await clock.run(MINUTE_MS);
+  void coordinator.close();
+  start();
+  await clock.run(6_000);
+  assert.deepEqual(done, [1]);
+});
+
+test('a tick that crashes its process is given up, reported once, and can be retried', async () => {
+  const { clock, log, begun, done, errors, start } = replicas();
+  let isFixed = false;
+  let latest = start().job;
+  await latest.close();
+  const boot = (): void => {
+    const { client, channel, job } = start(async ({ tick }) => {
+      if (isFixed || tick.getTime() !== MINUTE_MS) return;
+      channel.fate = () => 'stuck';
+      client.close();
+      boot();
+      await never();
+    });
+    latest = job;
+  };
+  for (let replica = 0; replica < 3; replica++) boot();
+  await clock.run(10 * MINUTE_MS);
+  assert.deepEqual(begun, [1, 1, 1, 1, ...minutes(1, 10)]);
+  assert.equal(errors.filter((code) => code === 'COORDINATION_GAVE_UP').length, 1);
+  const ticks = log.with('gave up a tick').map((line) => line['tick']);
+  assert.deepEqual(ticks, [minute(1)]);
+  const error = 'its process has ended or has lost its lease';
+  const failed = [{ tick: minute(1), attempts: 5, isRunning: false, error }];
+  assert.deepEqual(await latest.status(), { pending: [], failed });
+
+  isFixed = true;
+  await assert.rejects(latest.retry(minute(11)), /has not reached tick/);
+  await latest.retry(minute(1));
+  await clock.run(1_000);
+  assert.deepEqual([done.at(-1), await latest.status()], [1, { pending: [], failed: [] }]);
+});
+
+test('a run that hangs is reported, times out, and runs again', async () => {
+  const { clock, log, done, errors, start } = replicas({ timeoutMs: 5 * MINUTE_MS });
+  let hanging: JobRun | undefined;
+  const work = (run: JobRun) => (run.tick > minute(1) && (hanging ??= run) === run ? never() : 0);
+  const { job, coordinator } = start(work);
+  start(work);
+  await clock.run(4.5 * MINUTE_MS);
+  const pending = (await job.status()).pending.map((one) => [one.tick, one.isRunning]);
+  assert.deepEqual(
+    pending,
+    [2, 3, 4].map((count) => [minute(count), count === 2]),
   );
+  assert.deepEqual(log.with('a job is behind its schedule')[0]?.['waitsFor'], [minute(2)]);
+  assert.equal((await coordinator.holder(`j/${minute(2).toISOString()}`))?.token, hanging?.token);
+  await clock.run(15.5 * MINUTE_MS);
+  assert.deepEqual([done, errors], [minutes(1, 20), ['COORDINATION_TIMEOUT']]);
+  assert.throws(() => hanging?.throwIfLost(), { code: 'COORDINATION_TIMEOUT' });
+});
+
+test('failures have growing pauses, and a fix catches up in order', async () => {
+  const { clock, log, done, start, takes } = replicas();
+  const times: number[] = [];
+  const broken = [0, 1, 2].map(() => start(() => (times.push(clock.now()), fail())));
+  await clock.run(6 * MINUTE_MS);
+  const seconds = times.map((time) => time / 1_000);
+  assert.deepEqual(seconds, [60, 70, 90, 130, 210, 210, 220, 240, 280, 360, 360]);
+  const [line] = log.with('an attempt of a tick has failed');
+  assert.deepEqual([line?.['tick'], line?.['attempt'], line?.err?.message], [minute(1), 1, 'down']);
+  await Promise.all(broken.map(({ coordinator }) => coordinator.close()));
+  // Earlier ticks take longer, so they would end last if all began at once.
+  const fixed = (run: JobRun) => takes(10_000 - run.tick.getTime() / 60)(run);
+  const [{ job }] = [start(fixed), start(fixed), start(fixed)];
+  await clock.run(MINUTE_MS - 2_000);
+  assert.deepEqual(done, minutes(3, 6));
+  const failed = (await job.status()).failed.map((one) => [one.tick, one.error]);
+  assert.deepEqual(
+    failed,
+    [1, 2].map((count) => [minute(count), 'down']),
+  );
+});
+
+test('a job keeps only the latest 100 failed ticks', async () => {
+  const { clock, start, outage } = replicas({ maxAttempts: 1 });
+  await outage(120 * MINUTE_MS);
+  const { job } = start(fail);
+  await clock.run(5_000);
+  const { failed } = await job.status();
+  assert.deepEqual(
+    failed.map(({ tick }) => tick),
+    minutes(21, 120).map(minute),
+  );
+});
+
+test('concurrency limits the ticks that run on all replicas together', async () => {
+  const { clock, begun, done, start, takes, outage } = replicas({ concurrency: 4 });
+  await outage(600 * MINUTE_MS);
+  for (let replica = 0; replica < 3; replica++) start(takes(10_000));
+  await clock.run(15_000);
+  assert.deepEqual([begun.sort(), done.length], [minutes(1, 8), 4]);
+});
+
+test('with overlap: latest, only the newest of the waiting ticks runs', async () => {
+  const { clock, done, start, takes, outage } = replicas({ overlap: 'latest' });
+  await outage(1_000_000 * MINUTE_MS);
+  start(takes(3.5 * MINUTE_MS));
+  await clock.run(11 * MINUTE_MS);
+  assert.deepEqual(done, [1_000_000, 1_000_003, 1_000_007]);
+});
+
+test('catching up is logged, and skips ticks that are older than catchUpWindowMs', async () => {
+  const { clock, log, done, start, outage } = replicas({ catchUpWindowMs: 3 * MINUTE_MS });
+  await outage(10 * MINUTE_MS);
+  start();
+  await clock.run(5_000);
+  assert.deepEqual(done, [8, 9, 10]);
+  assert.deepEqual(
+    log.lines.map(({ message }) => message),
+    ['a job is behind its schedule', 'skipped ticks that are older than catchUpWindowMs'],
+  );
+});
+
+test('a new schedule does not run its past ticks', async () => {
+  const { clock, done, start } = replicas();
+  const { job } = start(undefined, { schedule: every(HOUR_MS) });
+  await clock.run(25 * MINUTE_MS);
+  await job.close();
+  start(undefined, { schedule: every(15 * MINUTE_MS) });
+  await clock.run(6 * MINUTE_MS);
+  assert.deepEqual(done, [30]);
+});
+
+test('a schedule can count from the previous tick', async () => {
+  const { clock, done, start } = replicas();
+  start(undefined, { schedule: (after) => new Date(+after + 12 * MINUTE_MS), skewMs: -1_000 });
+  await clock.run(25 * MINUTE_MS);
+  assert.deepEqual(done, [12, 24]);
+});
+
+test('a schedule that does not advance is reported', async () => {
+  const { clock, log, start } = replicas();
+  start(undefined, { schedule: (after) => after });
+  await clock.run(3_500);
+  assert.match(String(log.lines[0]?.err), /the schedule must return a Date after 1970/);
+});
+
+for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {
+  test(`one clock that is off by ${skewMs} ms does not move the ticks`, async () => {
+    const { clock, done, start, outage } = replicas();
+    await outage(0);
+    const all = [start(undefined, { skewMs })];
+    await clock.run(2_000);
+    all.push(start(), start());
+    await clock.run(3 * MINUTE_MS);
+    assert.deepEqual(done, [1, 2, 3]);
+    // All lose their leases, and the replica with the wrong clock is back first.
+    for (const { channel } of all) channel.fate = () => 'noLeader';
+    await clock.run(20_000);
+    for (const { channel } of all) {
+      channel.fate = () => 'done';
+      await clock.run(1_000);
+    }
+    await clock.run(MINUTE_MS);
+    assert.deepEqual(done, [1, 2, 3, 4]);
+  });
+}
+
+test('a job that a lone replica has run ahead is reported, and begins anew without its cursor', async () => {
+  const { clock, cluster, log, done, start } = replicas();
+  const { job } = start(undefined, { skewMs: HOUR_MS });
+  await clock.run(5_000);
+  await job.close();
+  start();
+  start();
+  await clock.run(MINUTE_MS);
+  assert.notDeepEqual(log.with('a job is ahead of the clock of this replica'), []);
+  cluster.delete('j/@raftkv/job/active/cursor');
+  await clock.run(MINUTE_MS);
+  assert.deepEqual(done, [1, 2]);
+});
+
+test('a job at the limit of leases runs each tick once', async () => {
+  const { clock, cluster, done, errors, start } = replicas();
+  for (let replica = 0; replica < 3; replica++) start();
+  await clock.run(5_000);
+  cluster.maxLeases = 4;
+  await clock.run(5 * MINUTE_MS);
+  assert.deepEqual([done, errors], [minutes(1, 5), []]);
+});
+
+test('a tick runs and is given up once, although responses are lost', async () => {
+  const { clock, begun, errors, start } = replicas({ maxAttempts: 1 });
+  const { channel } = start(({ tick }) => tick > minute(1) || fail());
+  let requests = 0;
+  channel.fate = (method) => (method === 'Txn' && ++requests % 2 === 1 ? 'lost' : 'done');
+  await clock.run(3 * MINUTE_MS);
+  assert.deepEqual([begun, errors], [minutes(1, 3), ['down', 'COORDINATION_GAVE_UP']]);
+});
+
+test('work that blocks the event loop beyond its lease is still recorded', async () => {
+  const { clock, begun, start } = replicas();
+  for (let replica = 0; replica < 2; replica++) start(() => clock.jump(20_000));
+  await clock.run(2.5 * MINUTE_MS);
+  assert.deepEqual(begun, [1, 2]);
+});
+
+test('replicas that outlive a restore without a raised revision do not repeat ticks', async () => {
+  const { clock, cluster, done, errors, start } = replicas();
+  const { job } = start();
+  await clock.run(MINUTE_MS);
+  const key = 'j/@raftkv/job/active/cursor';
+  const backup = cluster.valueOf(key) ?? '';
+  await clock.run(12 * MINUTE_MS);
+  cluster.put(key, backup);
+  await clock.run(MINUTE_MS);
+  assert.deepEqual([done, errors], [minutes(1, 14), ['COORDINATION_GAVE_UP']]);
+  assert.equal((await job.status()).failed.length, 12);
+});
+
+test('a job that ticks every second has a constant number of keys and leases', async () => {
+  // JOB_DAYS=30 runs it for a month.
+  const seconds = Number(process.env['JOB_DAYS'] ?? 0) * 86_400 || 300;
+  const { clock, cluster, join, log } = world();
+  const { coordinator, channel } = join();
+  let ticks = 0;
+  coordinator.job('j', every(1_000), () => ticks++);
+  for (let second = 0; second < seconds; second += 10) {
+    await clock.run(10_000);
+    assert.deepEqual([cluster.keys().length, cluster.leases.size], [2, 1]);
+    cluster.compact();
+    channel.requests.length = 0;
+  }
+  assert.deepEqual([ticks, log.lines], [seconds, []]);
+});
+
+test('without a logger, a failure is a warning with the tick and the stack', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const { clock, join } = world();
+  join({ logger: undefined }).coordinator.job('j', every(MINUTE_MS), fail);
+  await clock.run(MINUTE_MS);
+  const warning =
+    /^an attempt of a tick has failed .*"1970-01-01T00:01:00.000Z".*\nError: down\n +at /;
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), warning);
+});
+
+test('close() waits for the work, and data and other names do not disturb a job', async () => {
+  const { clock, cluster, done, start } = replicas();
+  cluster.put(`j/${minute(1).toISOString()}`, 'data');
+  cluster.put('j/@raftkv/job/active/ticks/1', '');
+  const { job, coordinator } = start(() => clock.sleep(20_000));
+  await clock.run(MINUTE_MS);
+  const closing = watched(job.close());
+  await settle();
+  assert.equal(closing.isPending, true);
+  await clock.run(20_000);
+  assert.deepEqual([closing.isPending, done, cluster.leases.size], [false, [1], 0]);
+  const reserved = () => coordinator.namespace('j/').job('@raftkv', every(1), () => 0);
+  assert.throws(reserved, /is reserved/);
 });

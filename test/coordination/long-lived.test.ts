@@ -150,10 +150,8 @@ test('a resync replaces the content of a mirror at once, and reports the differe
   assert.equal(map.get('m/e'), '1');
 });
 
-test('an error of a listener becomes an uncaught exception and does not stop the mirror', async (t) => {
+test('an error of a listener is logged and does not stop the mirror', async () => {
   const here = world();
-  const deferred: (() => void)[] = [];
-  t.mock.method(globalThis, 'queueMicrotask', (run: () => void) => void deferred.push(run));
   const map = await here.join().coordinator.mirror('m/');
   const bug = new Error('a bug in a listener');
   map.onChange(() => {
@@ -167,8 +165,8 @@ test('an error of a listener becomes an uncaught exception and does not stop the
   assert.deepEqual([...map.keys()], ['m/a', 'm/b']);
   assert.deepEqual(seen, ['put', 'put']);
   assert.equal(map.signal.aborted, false);
-  assert.equal(deferred.length, 2);
-  for (const run of deferred) assert.throws(run, bug);
+  const line = { message: 'a listener has failed', mirror: 'm/', err: bug };
+  assert.deepEqual(here.log.lines, [line, line]);
   await map.close();
 });
 

@@ -2,10 +2,9 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Claim } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, watched, world } from './support.js';
+import { codeOf, never, watched, world } from './support.js';
 
 const HOUR_MS = 3_600_000;
-const never = () => new Promise<never>(() => undefined);
 
 test('the others wait for work that takes longer than the TTL, at most for waitMs', async () => {
   const { clock, cluster, join } = world();
@@ -37,6 +36,38 @@ test('the record expires after keepMs, by default after 48 hours', async () => {
   assert.equal(cluster.leases.size, 0);
 });
 
+test('records share a few leases, however many there are', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator } = join();
+  const record = (key: string) => coordinator.once(key, () => 0, { keepMs: HOUR_MS });
+  await Promise.all(Array.from({ length: 50 }, (_, number) => record(`burst ${number}`)));
+  assert.equal(cluster.leases.size, 1);
+  for (let minute = 0; minute < 180; minute++) {
+    await record(`minute ${minute}`);
+    clock.tick(60_000);
+    assert.ok(cluster.leases.size <= 21, `${cluster.leases.size} leases`);
+    assert.equal(cluster.valueOf(`minute ${Math.max(minute - 58, 0)}`), 'done');
+    assert.equal(cluster.valueOf(`minute ${minute - 66}`), undefined);
+  }
+});
+
+test('work does not begin unless its record has a lease, which outlasts the work', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator } = join();
+  let runs = 0;
+  const work = () => clock.sleep(20_000).then(() => ++runs);
+  cluster.maxLeases = 1;
+  const refused = watched(coordinator.once('k', work, { keepMs: 5_000 }));
+  await clock.run(21_000);
+  assert.match(String(refused.error), /too many leases/);
+  cluster.maxLeases = 2;
+  const result = watched(coordinator.once('k', work, { keepMs: 5_000 }));
+  await settle();
+  cluster.maxLeases = 0;
+  await clock.run(24_000);
+  assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
+});
+
 test('a waiting client takes over from one that is cut off, after its signal has fired', async () => {
   const { clock, join } = world();
   const { coordinator, channel } = join();
@@ -62,7 +93,7 @@ test('work that returns after its claim was lost is recorded, and reports the lo
 });
 
 test('runs the work once although responses are lost', async () => {
-  // The first of each is for the claim, the second for the record.
+  // One of each is for the claim, and one for the record.
   const losses = ['LeaseGrant', 'Txn'].flatMap((method) => [1, 2].map((nth) => ({ method, nth })));
   for (const { method, nth } of losses) {
     const { clock, cluster, join } = world();

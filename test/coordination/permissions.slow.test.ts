@@ -33,15 +33,14 @@ test('each recipe works with a permission for the prefix <name>/ alone', async (
   });
   await app.withLock('n/l', async () => assert.equal((await app.holder('n/l'))?.pid, process.pid));
   const done = new Set<string>();
-  const job = app.job('n', () => done.add('tick'));
-  await job.expect([]);
-  await job.trigger(new Date());
+  const soon = (after: Date) => new Date(after.getTime() + 1_000);
+  app.job('n', soon, () => done.add('tick'));
   app.assign('n', ['item'], ({ item }) => done.add(item));
   await until('the work has run', () => done.size === 2);
 
   const refused = new Set<unknown>();
   const onError = (error: Error) => refused.add(error);
-  app.job('other', () => 0, { onError: (error) => done.add(`job: ${error.message}`) });
+  app.job('other', soon, () => 0, { onError: (error) => done.add(`job: ${error.message}`) });
   app.assign('other', ['item'], () => 0, { onError });
   await until('both report the refusal', () => refused.size > 0 && done.size === 3);
   assert.match([...refused, ...done].join('\n'), /permission denied[^]*job: .*permission denied/);

@@ -1,10 +1,14 @@
 import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
+import { PART_BYTES, restoreCluster } from '../../src/client/restore.js';
 import {
   type Coordinator,
   type CoordinatorOptions,
   createCoordinator,
 } from '../../src/coordination/coordinator.js';
+import type { CoordinatorLogger } from '../../src/coordination/logger.js';
+import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
+import type { TestCluster } from '../../src/testing/index.js';
 import { ManualClock } from '../manual-clock.js';
 import { FakeChannel, FakeCluster } from './fake-cluster.js';
 
@@ -15,11 +19,67 @@ import { FakeChannel, FakeCluster } from './fake-cluster.js';
 export interface World {
   readonly clock: ManualClock;
   readonly cluster: FakeCluster;
-  readonly join: (options?: CoordinatorOptions) => {
+  /** The logger of all coordinators. */
+  readonly log: Log;
+  readonly join: (options?: JoinOptions) => {
     readonly coordinator: Coordinator;
     readonly channel: FakeChannel;
     readonly client: ClusterClient;
   };
+}
+
+interface JoinOptions extends CoordinatorOptions {
+  /** How far the wall clock of this process is ahead. */
+  readonly skewMs?: number;
+}
+
+/** A logger that keeps its lines. */
+export class Log implements CoordinatorLogger {
+  readonly lines: { message: string; err?: Error; [field: string]: unknown }[] = [];
+
+  warn(fields: object, message: string): void {
+    this.lines.push({ message, ...fields });
+  }
+
+  error(fields: object, message: string): void {
+    this.warn(fields, message);
+  }
+
+  with(message: string): Log['lines'] {
+    return this.lines.filter((line) => line.message === message);
+  }
+}
+
+/** A schedule. */
+export function every(intervalMs: number): (after: Date) => Date {
+  return (after) => new Date((Math.floor(after.getTime() / intervalMs) + 1) * intervalMs);
+}
+
+/** Takes a backup. Returns a function that restores it into the running cluster. */
+export async function backUp(cluster: TestCluster): Promise<() => Promise<unknown>> {
+  const client = cluster.client(cluster.leader());
+  const blobs: Buffer[] = [];
+  await cluster.run(
+    client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => blobs.push(blob)),
+  );
+  const bytes = Buffer.concat(blobs);
+  const restore = () =>
+    restoreCluster(cluster.client(), {
+      id: BigInt(Math.ceil(cluster.now)),
+      backup: 'a test',
+      sizeBytes: bytes.length,
+      read: async (offset) => bytes.subarray(offset, offset + PART_BYTES),
+      save: async () => {},
+      onFinishing() {},
+      clock: cluster.clock,
+      signal: new AbortController().signal,
+    });
+  return () => cluster.run(restore());
+}
+
+/** Work that hangs. */
+export function never(): Promise<never> {
+  return new Promise(() => undefined);
 }
 
 export function world(): World {
@@ -29,13 +89,15 @@ export function world(): World {
   let next = 0;
   let pid = 0;
   const random = { below: (bound: number) => ++next % bound };
+  const log = new Log();
   return {
     clock,
     cluster,
-    join(options) {
+    log,
+    join({ skewMs = 0, ...options } = {}) {
       const channel = new FakeChannel(cluster, clock);
       const client = new ClusterClient([channel], { clock, random });
-      const process = { host: 'fake', pid: ++pid, unixMs: () => clock.now() };
+      const process = { host: 'fake', pid: ++pid, unixMs: () => clock.now() + skewMs };
       return {
         channel,
         client,
@@ -45,6 +107,7 @@ export function world(): World {
           random,
           process,
           ownsClient: true,
+          logger: log,
           ...options,
         }),
       };

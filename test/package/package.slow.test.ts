@@ -50,8 +50,8 @@ before(async () => {
   for (const name of [
     ...Object.keys(manifest.dependencies),
     '@types/node',
+    'croner',
     'fastify',
-    'node-cron',
     'zod',
   ]) {
     mkdirSync(dirname(join(modules, name)), { recursive: true });

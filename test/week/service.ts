@@ -24,7 +24,7 @@ const SETTINGS = {
 export function installExample(folder: string): string {
   mkdirSync(join(folder, 'node_modules'));
   symlinkSync(root, join(folder, 'node_modules', 'raftkv'));
-  for (const name of ['fastify', 'node-cron']) {
+  for (const name of ['croner', 'fastify']) {
     symlinkSync(join(root, 'node_modules', name), join(folder, 'node_modules', name));
   }
   const source = readFileSync(join(root, 'examples', 'service.ts'), 'utf8');

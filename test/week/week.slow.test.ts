@@ -20,7 +20,7 @@ const random = new SeededRandom(BigInt(WEEK_SEED));
 /** The running replicas in random order, but one that sends a report comes first. */
 async function victims(service: Service): Promise<Replica[]> {
   const sender = () => workOf(service.running, REPORT).find(isRunning)?.replica;
-  // After a crash, no report begins until the lock has expired.
+  // After a crash, no report begins until the lease has expired.
   const giveUpAt = Date.now() + TICK_MS;
   await until('a report begins', () => sender() !== undefined || Date.now() > giveUpAt);
   const first = sender();

@@ -52,6 +52,7 @@ export function missingTicks(replicas: readonly Replica[], from: number, to: num
 export function assertExclusive(replicas: readonly Replica[]): void {
   const reports = workOf(replicas, REPORT);
   forEachPair(reports, (earlier, later) => earlier.to <= later.from, 'reports overlap');
+  forEachPair(reports, (earlier, later) => earlier.subject <= later.subject, 'a tick is late');
   for (const runs of groupBy(reports, ({ subject }) => subject).values()) {
     forEachPair(runs, (run) => !run.isSent || mayBeUnrecorded(run), 'a report was sent again');
   }
@@ -61,10 +62,10 @@ export function assertExclusive(replicas: readonly Replica[]): void {
   }
 }
 
-/** The process has reported this, or it was killed before it has sent another report. */
+/** The process has lost its lease, or it was killed before it has sent another report. */
 function mayBeUnrecorded({ replica, subject, to }: Work): boolean {
   const later = replica.lines.filter(({ time }) => time >= to);
-  const isFailure = ({ msg, tick }: Line) => msg === 'the report has failed' && tick === subject;
+  const isFailure = ({ msg }: Line) => msg === 'lost a lease';
   const isNext = ({ msg, tick }: Line) => msg === 'sent the report' && tick !== subject;
   return later.some(isFailure) || (replica.isKilled && !later.some(isNext));
 }

@@ -159,13 +159,19 @@ function labelKeyOf(one: Registration): Bytes | undefined {
   return one.lease.keys.includes(key) ? key : undefined;
 }
 
-/** Labels, and the keys of `assign`. */
+/** Labels, and the keys of jobs and assignments. */
 function isBookkeeping({ key, lease }: Registration): boolean {
-  return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/assign/');
+  return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/');
+}
+
+/** The value of such a key is its label. */
+function isRunOfJob({ key }: Registration): boolean {
+  return key.includes('/@raftkv/job/active/runs/');
 }
 
 /** The claim of `once` is a key with a label, and its lease has no other keys. */
 function isParticipant(one: Registration): boolean {
+  if (isRunOfJob(one)) return true;
   if (isBookkeeping(one)) return false;
   return isQueued(one) || (one.lease.keys.length === 2 && labelKeyOf(one) !== undefined);
 }
@@ -179,7 +185,7 @@ async function readParticipant(
   one: Registration,
   signal: AbortSignal,
 ): Promise<Participant | null> {
-  const labelKey = labelKeyOf(one);
+  const labelKey = isRunOfJob(one) ? one.key : labelKeyOf(one);
   const { entry } = await readKey(one.key, signal);
   const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
   return entry && { entry, lease: one.lease, label: label && parseLabel(label.value) };

@@ -4,12 +4,12 @@ import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { checkArgument, checkOptions } from '../arguments.js';
 import { text } from '../codecs.js';
-import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
+import { type Context, type Operation, untilClosed } from '../context.js';
 import { badArgument, CoordinationError, leaseLost } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease } from '../lease.js';
-import type { Entry, Holder } from '../types.js';
+import { DEFAULT_TTL_MS, type Lease } from '../lease.js';
+import type { Entry } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import { holderOf, isLabel, labelOf, type Operations, readIfPermitted } from './holder.js';
+import { isLabel, labelOf, type Operations } from './holder.js';
 import { LiveMap } from './mirror.js';
 import { requireUnreserved, reservedPrefix } from './own-keys.js';
 import { decodeList, encodeList, type Item, type Replica, shareOf, toItems } from './shares.js';
@@ -17,10 +17,10 @@ import {
   callBack,
   type Claim,
   createClaim,
+  keepTrying,
   retry,
-  type RunStoppable,
-  warningIfIgnored,
-  warnOfFailure,
+  supervise,
+  withLeases,
   writeAll,
 } from './work.js';
 
@@ -41,7 +41,6 @@ const MAX_ITEM_LENGTH = 1_000;
 const ROUND_PAUSE_MS = 20;
 /** How long a round starts and stops work before the lease gets a turn to renew itself. */
 const SLICE_MS = 10;
-const MAX_RETRY_PAUSE_MS = 60_000;
 
 /** The options of {@link Coordinator.assign}. */
 export interface AssignOptions {
@@ -51,9 +50,9 @@ export interface AssignOptions {
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Called when the work of an item throws, and without an item when the cluster refuses a request.
-   * Both are repeated after a pause. Also called when another program has written the key of an
-   * item. Default: emits a process warning.
+   * Receives the errors that the coordinator's logger receives: the work of an item has thrown,
+   * another program has written the key of an item, or, without an item, the cluster has refused a
+   * request. The work and the request are repeated after a pause.
    */
   readonly onError?: ((error: Error, item: string | undefined) => void) | undefined;
 }
@@ -81,9 +80,13 @@ export interface AssignedItem extends Claim {
 
 /** What all sessions of an assignment share. */
 interface Settings {
+  /** With the namespace, for the log. */
   readonly name: string;
+  readonly prefix: string;
   readonly work: (assigned: AssignedItem) => unknown;
-  readonly onError: NonNullable<AssignOptions['onError']>;
+  readonly onFailure: (error: Error, item?: string) => void;
+  /** The end of the work that runs for each item, including the work of earlier leases. */
+  readonly working: Map<string, Promise<void>>;
   /** Fires when the assignment or its coordinator is closed. */
   readonly closed: AbortSignal;
   items: readonly Item[];
@@ -109,20 +112,27 @@ export class Assignment implements AsyncDisposable {
     checkOptions('assign', options, ASSIGN);
     requireUnreserved(context, name);
     context.signal.throwIfAborted();
-    const warn = (error: Error, item: string | undefined): void =>
-      warnOfFailure(item === undefined ? `assignment ${name}` : `item ${item} of ${name}`, error);
-    const { ttlMs = DEFAULT_TTL_MS, onError = warn } = options;
-    const { signal } = this.#closed;
-    this.#settings = { name, work, onError, closed: signal, items: checkedItems(items) };
-    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
-    const retries = {
-      signal,
-      maxPauseMs: MAX_RETRY_PAUSE_MS,
-      onError: (error: Error) => onError(error, undefined),
+    const assignment = context.prefix + name;
+    this.#settings = {
+      name: assignment,
+      prefix: reservedPrefix(name, 'assign/'),
+      work,
+      onFailure(err, item) {
+        const message =
+          item === undefined ? 'an assignment cannot continue for now' : 'an item has failed';
+        context.logger.warn({ assignment, item, err }, message);
+        callBack(context, { assignment }, () => options.onError?.(err, item));
+      },
+      working: new Map(),
+      closed: this.#closed.signal,
+      items: checkedItems(items),
     };
-    this.#finished = retry(context, retries, () => this.#takePart(context, ttlMs)).finally(
-      removeListener,
-    );
+    this.#finished = this.#run(context, options.ttlMs ?? DEFAULT_TTL_MS);
+  }
+
+  /** The items that this replica owns now, without those whose signal has fired. */
+  get owned(): string[] {
+    return this.#session?.owned ?? [];
   }
 
   /**
@@ -146,16 +156,14 @@ export class Assignment implements AsyncDisposable {
     return this.close();
   }
 
-  /** Continues with a new lease when one is lost. */
-  async #takePart(context: Context, ttlMs: number): Promise<void> {
-    const { signal } = this.#closed;
-    while (!signal.aborted) {
-      const lease = await run(context, { signal, timeoutMs: Infinity }, (operation) =>
-        Lease.grant(context, ttlMs, operation),
-      );
+  async #run(context: Context, ttlMs: number): Promise<void> {
+    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
+    await withLeases(context, { ...this.#settings, ttlMs }, (lease) => {
       this.#session = new Session(untilClosed(context), this.#settings, lease);
-      await this.#session.run();
-    }
+      return this.#session.run();
+    });
+    removeListener();
+    await Promise.all(this.#settings.working.values());
   }
 }
 
@@ -169,26 +177,18 @@ function checkedItems(items: Iterable<string>): Item[] {
   return toItems(names);
 }
 
-function itemKey(name: string, item: string): string {
+/** The value of this key is a label. */
+export function itemKey(name: string, item: string): string {
   return `${reservedPrefix(name, 'assign/')}items/${item}`;
-}
-
-/** The replica that owns an item. The value of its key is a label. */
-export async function itemHolder(
-  context: Context,
-  operation: Operation,
-  name: string,
-  item: string,
-): Promise<Holder | undefined> {
-  const kv = await readIfPermitted(context, operation, itemKey(name, item));
-  return kv === undefined || kv.lease === 0n ? undefined : holderOf(kv, kv);
 }
 
 /** An item whose key this replica has created. */
 interface Owned {
   readonly token: number;
   readonly stop: AbortController;
-  /** `stop` has fired, and the work has ended. */
+  /** The lease or the key is gone. `stop` fires too. */
+  readonly lost: AbortController;
+  /** `stop` has fired, and the work has ended or was abandoned. */
   isStopped: boolean;
 }
 
@@ -204,7 +204,6 @@ class Session {
   readonly #owned = new Map<string, Owned>();
   readonly #lists = new WeakMap<Entry<string>, Replica>();
   readonly #checked = new WeakSet<Entry<string>>();
-  readonly #runWork: RunStoppable;
   readonly #changed = new Condition();
   #hasChanged = true;
   /** The items that this replica has published last. */
@@ -215,37 +214,38 @@ class Session {
     this.#settings = settings;
     this.#lease = lease;
     this.#listed = settings.items;
-    this.#runWork = warningIfIgnored(context);
-    const prefix = reservedPrefix(settings.name, 'assign/');
-    this.#replicaPrefix = `${prefix}replicas/`;
-    this.#itemPrefix = itemKey(settings.name, '');
-    this.#keys = new LiveMap(context, text, prefix);
+    this.#replicaPrefix = `${settings.prefix}replicas/`;
+    this.#itemPrefix = `${settings.prefix}items/`;
+    this.#keys = new LiveMap(context, text, settings.prefix);
     this.#keys.onChange(() => this.wake());
-    context.closing.waitFor(settings, lease.signal);
   }
 
-  /** Ends when the lease is lost or closed and all work has ended. Rejects with other errors. */
+  get owned(): string[] {
+    if (this.#lease.signal.aborted) return [];
+    return [...this.#owned].filter(([, { stop }]) => !stop.signal.aborted).map(([item]) => item);
+  }
+
+  /**
+   * Ends when the lease is lost or closed, and does not wait for the work of a lost lease. Rejects
+   * if the cluster refuses the watch.
+   */
   async run(): Promise<void> {
     const lease = this.#lease;
-    const ends = [lease.signal, this.#keys.signal];
-    const { closed } = this.#settings;
+    const { closed, onFailure } = this.#settings;
+    const watchEnded = this.#keys.signal;
     const removeListeners = [
-      onAnyAbort([...ends, closed], ({ reason }) => this.#stopAll(reason)),
+      onAnyAbort([lease.signal, watchEnded], ({ reason }) => this.#loseAll(reason)),
       // Does not wait for a round, which needs the cluster.
-      onAbort(closed, () => void this.#closeLease()),
+      onAbort(closed, () => void this.#stopAndClose(closed.reason)),
     ];
-    try {
-      const balance = (operation: Operation) => this.#balance(operation);
-      await run(this.#context, { timeoutMs: Infinity }, balance, ...ends);
-    } catch (thrown) {
-      if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
-      if (!lease.signal.aborted) throw thrown;
-    } finally {
-      for (const removeListener of removeListeners) removeListener();
-      this.#stopAll(leaseLost(`assignment ${this.#settings.name} has failed`));
-      await this.#closeLease();
-      await this.#keys.close();
-    }
+    const balance = (operation: Operation) => this.#balance(operation);
+    await keepTrying(this.#context, lease, [watchEnded], onFailure, balance);
+    for (const removeListener of removeListeners) removeListener();
+    const isRefused = !lease.signal.aborted;
+    const closing = this.#stopAndClose(closed.reason);
+    await this.#keys.close();
+    if (closed.aborted) await closing;
+    else if (isRefused) throw watchEnded.reason;
   }
 
   wake(): void {
@@ -253,13 +253,18 @@ class Session {
     this.#changed.notifyAll();
   }
 
-  #stopAll(reason: unknown): void {
-    for (const { stop } of this.#owned.values()) stop.abort(reason);
+  #loseAll(reason: unknown): void {
+    const count = [...this.#owned.values()].filter(({ stop }) => !stop.signal.aborted).length;
+    const fields = { assignment: this.#settings.name, items: count, err: reason };
+    if (count > 0) this.#context.logger.warn(fields, 'lost all items of this replica');
+    for (const owned of this.#owned.values()) lose(owned, reason);
     this.wake();
   }
 
-  /** Waits until all work has ended. */
-  async #closeLease(): Promise<void> {
+  /** Closes the lease when all work has ended. */
+  async #stopAndClose(reason: unknown): Promise<void> {
+    for (const { stop } of this.#owned.values()) stop.abort(reason);
+    this.wake();
     for (const owned of this.#owned.values()) {
       while (!owned.isStopped) await this.#changed.wait();
     }
@@ -271,6 +276,7 @@ class Session {
     const { clock } = this.#context;
     const { signal } = operation;
     let revision = 0;
+    this.wake();
     for (;;) {
       // Each round sees the writes of the one before.
       await this.#keys.waitFor(revision, { signal, timeoutMs: Infinity });
@@ -324,19 +330,16 @@ class Session {
     );
   }
 
-  /** The oldest first. */
   #replicas(): Replica[] {
     const entries = this.#entries(this.#replicaPrefix).filter(
       ({ key, lease }) => lease !== undefined && key === this.#replicaPrefix + lease,
     );
-    return entries
-      .sort((a, b) => a.createRevision - b.createRevision)
-      .map((entry) => {
-        const { lease = '', value } = entry;
-        const replica = this.#lists.get(entry) ?? { lease, checksums: decodeList(value) };
-        this.#lists.set(entry, replica);
-        return replica;
-      });
+    return entries.map((entry) => {
+      const { lease = '', value } = entry;
+      const replica = this.#lists.get(entry) ?? { lease, checksums: decodeList(value) };
+      this.#lists.set(entry, replica);
+      return replica;
+    });
   }
 
   /** Such a key may be somebody's data, so it is not replaced. */
@@ -348,17 +351,17 @@ class Session {
       if (lease !== undefined && isLabel(value)) continue;
       const message = `key ${key} was not written by assign, and blocks its item: delete it`;
       const error = new CoordinationError('COORDINATION_BAD_VALUE', message);
-      callBack(() => this.#settings.onError(error, key.slice(this.#itemPrefix.length)));
+      this.#settings.onFailure(error, key.slice(this.#itemPrefix.length));
     }
   }
 
   /** Stops the work of keys that another client has deleted, and forgets those that are over. */
   #forgetDeleted(): void {
-    for (const [item, { token, stop, isStopped }] of this.#owned) {
+    for (const [item, owned] of this.#owned) {
       const key = this.#itemPrefix + item;
-      if (this.#keys.entry(key)?.createRevision === token) continue;
-      if (isStopped) this.#owned.delete(item);
-      else stop.abort(leaseLost(`key ${key} was deleted`));
+      if (this.#keys.entry(key)?.createRevision === owned.token) continue;
+      if (owned.isStopped) this.#owned.delete(item);
+      else lose(owned, leaseLost(`key ${key} was deleted`));
     }
   }
 
@@ -371,32 +374,54 @@ class Session {
       if (lease !== this.#lease.id) continue;
       const item = key.slice(this.#itemPrefix.length);
       const known = this.#owned.get(item);
-      const owned = known ?? { token, stop: new AbortController(), isStopped: false };
+      const owned = known ?? {
+        token,
+        stop: new AbortController(),
+        lost: new AbortController(),
+        isStopped: false,
+      };
       this.#owned.set(item, owned);
       if (!keep.has(item)) owned.stop.abort(reassigned);
-      if (known === undefined) void this.#work(key, item, owned);
+      if (known === undefined) this.#start(item, owned);
       if (clock.now() < sliceEnd) continue;
       await new Promise<void>((resolve) => clock.defer(resolve));
       sliceEnd = clock.now() + SLICE_MS;
     }
   }
 
-  /** Work that returns keeps its item. */
-  async #work(key: string, item: string, owned: Owned): Promise<void> {
-    const { name, work, onError, closed } = this.#settings;
-    const { signal } = owned.stop;
-    const assigned = Object.assign(createClaim(key, owned.token, this.#lease, signal), { item });
+  #start(item: string, owned: Owned): void {
+    const { working } = this.#settings;
+    const ended: Promise<void> = this.#work(item, owned, working.get(item)).then(() => {
+      if (working.get(item) === ended) working.delete(item);
+      owned.isStopped = true;
+      this.wake();
+    });
+    working.set(item, ended);
+  }
+
+  /**
+   * Ends after the signal has fired, so work that returns keeps its item.
+   * @param earlier the work that this process has begun for the item with an earlier lease
+   */
+  async #work(item: string, owned: Owned, earlier: Promise<void> | undefined): Promise<void> {
+    const { name, work, onFailure, closed } = this.#settings;
+    if (earlier) await earlier;
+    const signals = { stop: owned.stop.signal, lost: owned.lost.signal };
+    const claim = createClaim(this.#itemPrefix + item, owned.token, this.#lease, signals);
+    const assigned = Object.assign(claim, { item });
     // Either can have ended since the round began.
     for (const end of [closed, this.#lease.signal]) if (end.aborted) owned.stop.abort(end.reason);
-    const retries = {
-      signal,
-      maxPauseMs: MAX_RETRY_PAUSE_MS,
-      onError: (error: Error) => onError(error, item),
+    const attempt = () =>
+      supervise(this.#context, { assignment: name, item }, signals, () => work(assigned));
+    const onError = (error: Error): void => {
+      if (error !== signals.lost.reason) onFailure(error, item);
     };
-    const what = `item ${item} of ${name}`;
-    await retry(this.#context, retries, () => this.#runWork(what, signal, () => work(assigned)));
-    await new Promise<void>((resolve) => onAbort(signal, resolve));
-    owned.isStopped = true;
-    this.wake();
+    await retry(this.#context, signals.stop, onError, attempt);
+    await new Promise<void>((resolve) => onAbort(signals.stop, resolve));
   }
+}
+
+function lose({ stop, lost }: Owned, reason: unknown): void {
+  stop.abort(reason);
+  lost.abort(reason);
 }

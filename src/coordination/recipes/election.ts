@@ -1,5 +1,6 @@
 import { opPut } from '../../client/messages.js';
 import type { KeyValueEvent } from '../../client/types.js';
+import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
@@ -10,7 +11,7 @@ import { isCreatedAt, prefixRange } from '../values.js';
 import { acquire, exclusiveLock, type Lock } from './lock.js';
 import { candidatesOf, isOwn, readOldest } from './own-keys.js';
 import { untilEvent } from './watch.js';
-import { isAbort, warningIfIgnored } from './work.js';
+import { isAbort, supervise } from './work.js';
 
 /** The options of {@link Coordinator.lead}. */
 export interface LeadOptions {
@@ -40,7 +41,7 @@ export async function lead(
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
-  const runWork = warningIfIgnored(context);
+  const subject = { election: context.prefix + name };
   while (!isCancelled()) {
     let lock: Lock;
     try {
@@ -51,11 +52,14 @@ export async function lead(
     }
     const term = new LeaderTerm(context, lock, options);
     try {
-      if (!term.signal.aborted) await runWork(`leader of ${name}`, term.signal, () => work(term));
+      const signals = { stop: term.signal, lost: lock.lease.signal };
+      if (!term.signal.aborted) await supervise(context, subject, signals, () => work(term));
       if (!lock.lease.signal.aborted) return;
     } catch (thrown) {
-      const isExpected = isCancelled() && isAbort(thrown, term.signal);
-      if (!isExpected && !lock.lease.signal.aborted) throw thrown;
+      const isAborted = isAbort(thrown, term.signal);
+      if (!lock.lease.signal.aborted && !(isCancelled() && isAborted)) throw thrown;
+      const err = asError(thrown);
+      if (!isAborted) context.logger.warn({ ...subject, err }, 'a former leader has failed');
     } finally {
       // The release ends the term too.
       await lock.release();

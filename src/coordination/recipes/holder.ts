@@ -74,7 +74,17 @@ export async function readHolder(
   return holderOf(owner, label);
 }
 
-export function holderOf({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {
+/** The holder of a key whose own value is a label: a run of a job, or an item of `assign`. */
+export async function labelledHolder(
+  context: Context,
+  operation: Operation,
+  key: string,
+): Promise<Holder | undefined> {
+  const kv = await readIfPermitted(context, operation, key);
+  return kv === undefined || kv.lease === 0n ? undefined : holderOf(kv, kv);
+}
+
+function holderOf({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {
   const labelled = label && parseLabel(label.value.toString());
   return { token: createRevision, lease: formatPaddedId(lease), ...labelled };
 }

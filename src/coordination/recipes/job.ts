@@ -1,153 +1,202 @@
 import { isDate } from 'node:util/types';
-import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
+import { opDelete } from '../../client/messages.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import { text } from '../codecs.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { badArgument, CoordinationError } from '../errors.js';
+import { DEFAULT_TTL_MS } from '../lease.js';
 import type { Call } from '../types.js';
-import { LiveMap } from './mirror.js';
-import { DEFAULT_KEEP_MS, KEEP, runOnce } from './once.js';
-import { DONE, requireUnreserved, reservedPrefix } from './own-keys.js';
-import {
-  callBack,
-  type Claim,
-  isAbort,
-  retry,
-  type RunStoppable,
-  warningIfIgnored,
-  warnOfFailure,
-  writeAll,
-} from './work.js';
+import { isCreatedAt } from '../values.js';
+import { dueTicks, type Schedule } from './job-policy.js';
+import type { JobRun } from './job-run.js';
+import { JobRunner, type JobSettings } from './job-runner.js';
+import { JobKeys, putRecord, tickKey } from './job-state.js';
+import { requireUnreserved } from './own-keys.js';
+import { callBack, withLeases } from './work.js';
 
 /*
- * A job is `once` with a memory. Its keys, below `<name>/@raftkv/job/`:
- *
- *   pending/<tick>   the tick is not done. It has no lease, so it outlives every replica
- *   ticks/<tick>     the key of `once`. The pending key is deleted when it becomes `done`
- *   expected         the ticks that the schedule will trigger next
- *
- * Each replica follows the pending keys, and calls `once` for each.
+ * The interface of a job. job-state.ts has its keys, job-policy.ts decides what happens next,
+ * job-runner.ts carries that out, and job-run.ts runs one attempt.
  */
 
-/** The longest pause of a replica between its attempts for one tick. */
-const MAX_RETRY_PAUSE_MS = 10 * 60_000;
-const MAX_EXPECTED_TICKS = 1_000;
+const DEFAULT_MAX_ATTEMPTS = 5;
+const DEFAULT_BACKOFF_MS = 10_000;
+const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
+const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
+/** A shorter window would skip ticks while the cluster elects a leader. */
+const MIN_CATCH_UP_WINDOW_MS = 10_000;
+/** Each replica reads the keys of all running ticks after each change. */
+const MAX_CONCURRENCY = 100;
+const MAX_LISTED_TICKS = 1_000;
 
-/** The options of {@link Coordinator.job}. */
+/** The options of {@link Coordinator.job}. All replicas should have the same. */
 export interface JobOptions {
   /**
-   * How long the cluster remembers that a tick is done, in milliseconds. A tick that is older is
-   * not caught up, and not repeated after a failure. Default: 48 hours.
+   * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
+   * runs all of them, the oldest first. `latest` runs only the newest. Default: `queue`.
    */
-  readonly keepMs?: number | undefined;
+  readonly overlap?: 'queue' | 'latest' | undefined;
+  /** How many ticks can run at once on all replicas together, at most 100. Default: 1. */
+  readonly concurrency?: number | undefined;
+  /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
+  readonly maxAttempts?: number | undefined;
   /**
-   * How long the others wait after the replica that runs a tick has died, in milliseconds. The work
-   * itself can take any time. Default: 10,000.
+   * The pause after the first failed attempt, in milliseconds. It doubles with each further one, up
+   * to 10 minutes. Default: 10,000.
+   */
+  readonly backoffMs?: number | undefined;
+  /**
+   * How long one attempt can run, in milliseconds. Then its signal fires with
+   * `COORDINATION_TIMEOUT`. Default: one hour.
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * A tick that could not begin within this time is skipped, in milliseconds. At least 10,000.
+   * Default: 48 hours.
+   */
+  readonly catchUpWindowMs?: number | undefined;
+  /**
+   * How long the others wait after the replica that runs a tick has died, in milliseconds. Default:
+   * 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Called for each failed attempt of this replica, and without a tick if the cluster refuses to
-   * let it follow the job. Default: emits a process warning.
+   * Receives the errors that the coordinator's logger receives: each failed attempt of this
+   * replica, `COORDINATION_GAVE_UP` on one of the replicas, and without a tick the errors of the
+   * schedule and the refusals of the cluster.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
 
-const JOB: Rules<JobOptions> = { keepMs: KEEP, ttlMs: is.positive, onError: is.function };
+const atLeast = (least: number) =>
+  rule(`a number, at least ${least}`, (value) => typeof value === 'number' && value >= least);
+
+const JOB: Rules<JobOptions> = {
+  overlap: is.oneOf('queue', 'latest'),
+  concurrency: rule(
+    `a whole number from 1 to ${MAX_CONCURRENCY}`,
+    (value) => is.integerFrom(1).accepts(value) && Number(value) <= MAX_CONCURRENCY,
+  ),
+  maxAttempts: is.integerFrom(1),
+  backoffMs: is.positive,
+  timeoutMs: atLeast(1),
+  catchUpWindowMs: atLeast(MIN_CATCH_UP_WINDOW_MS),
+  ttlMs: is.positive,
+  onError: is.function,
+};
 
 const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTime()));
-const TICKS = rule(
-  `an array of at most ${MAX_EXPECTED_TICKS} valid Dates`,
-  (value) =>
-    Array.isArray(value) && value.length <= MAX_EXPECTED_TICKS && value.every(TICK.accepts),
-);
 
-/** One attempt to do the work of a tick. Work that stops early must throw. */
-export interface JobRun extends Claim {
-  /** The scheduled time. It can be long ago. */
+/** A tick that is not done. */
+export interface TickStatus {
+  /** The scheduled time. */
   readonly tick: Date;
+  /** The attempts that have begun. */
+  readonly attempts: number;
+  /** A replica runs it now. */
+  readonly isRunning: boolean;
+  /** Why its last attempt has failed, or why it was given up. */
+  readonly error?: string | undefined;
 }
 
-export function tickKey(name: string, tick: string): string {
-  return `${reservedPrefix(name, 'job/')}ticks/${tick}`;
+/** The result of {@link Job.status}. Both lists begin with the oldest tick. */
+export interface JobStatus {
+  /** The ticks that run, wait for another attempt, or are due. At most 1000 of those that are due. */
+  readonly pending: readonly TickStatus[];
+  /** The latest 100 ticks that were given up. */
+  readonly failed: readonly TickStatus[];
 }
 
-/** This replica's part in a job. It runs pending ticks until it is closed. */
+/** This replica's part in a job. It runs ticks until it is closed. */
 export class Job implements AsyncDisposable {
-  readonly #context: Context;
-  readonly #name: string;
-  readonly #pendingPrefix: string;
-  readonly #work: (run: JobRun) => unknown;
-  readonly #runWork: RunStoppable;
-  readonly #keepMs: number;
-  readonly #ttlMs: number | undefined;
-  readonly #onError: NonNullable<JobOptions['onError']>;
+  readonly #settings: JobSettings;
   readonly #closed = new AbortController();
-  /** The ticks that this replica runs or waits for. */
-  readonly #completing = new Set<Promise<void>>();
-  readonly #following: Promise<void>;
+  readonly #finished: Promise<void>;
 
   /** @internal */
   constructor(
     context: Context,
     name: string,
+    schedule: Schedule,
     work: (run: JobRun) => unknown,
     options: JobOptions = {},
   ) {
     checkArgument('the name of job', name, is.string);
+    checkArgument('the schedule of job', schedule, is.function);
     checkArgument('the work of job', work, is.function);
     checkOptions('job', options, JOB);
     requireUnreserved(context, name);
     context.signal.throwIfAborted();
-    this.#context = context;
-    this.#name = name;
-    this.#pendingPrefix = `${reservedPrefix(name, 'job/')}pending/`;
-    this.#runWork = warningIfIgnored(context);
-    this.#work = work;
-    this.#keepMs = options.keepMs ?? DEFAULT_KEEP_MS;
-    this.#ttlMs = options.ttlMs;
-    this.#onError = options.onError ?? ((error) => warnOfFailure(`job ${name}`, error));
-    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
-    this.#following = this.#retry(this.#closed.signal, undefined, () => this.#follow()).finally(
-      removeListener,
-    );
+    const job = context.prefix + name;
+    const notify = (error: Error, tick: Date | undefined): void =>
+      callBack(context, { job }, () => options.onError?.(error, tick));
+    this.#settings = {
+      context: untilClosed(context),
+      name: job,
+      keys: new JobKeys(name),
+      schedule,
+      work,
+      overlap: options.overlap ?? 'queue',
+      concurrency: options.concurrency ?? 1,
+      maxAttempts: options.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
+      backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
+      timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
+      catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
+      closed: this.#closed.signal,
+      onFailure(err, tick, attempt) {
+        const message = tick ? 'an attempt of a tick has failed' : 'a job cannot continue for now';
+        context.logger.warn({ job, tick, attempt, err }, message);
+        notify(err, tick);
+      },
+      onGivenUp(err, tick) {
+        context.logger.error({ job, tick, err }, 'gave up a tick');
+        notify(err, tick);
+      },
+    };
+    this.#finished = this.#run(context, options.ttlMs ?? DEFAULT_TTL_MS);
+  }
+
+  /** Reads the ticks that are pending or have failed, on all replicas together. */
+  async status(call: Call = {}): Promise<JobStatus> {
+    checkOptions('status', call, CALL);
+    const { context, keys, schedule } = this.#settings;
+    return run(context, call, async (operation) => {
+      const { cursor, ticks, runs } = await keys.readState(context, operation);
+      const failed = await keys.readFailed(context, operation);
+      const now = context.process.unixMs();
+      const due = cursor ? dueTicks(schedule, cursor, now, MAX_LISTED_TICKS) : [];
+      const describe = (tick: number, attempts = 0, error?: string): TickStatus => {
+        const status = { tick: dateOf(tick), attempts, isRunning: runs.has(tick) };
+        return error === undefined ? status : { ...status, error };
+      };
+      const describeAll = (records: typeof ticks) =>
+        [...records].map(([tick, { attempts, error }]) => describe(tick, attempts, error));
+      return {
+        pending: [...describeAll(ticks), ...due.map((tick) => describe(tick))],
+        failed: describeAll(failed),
+      };
+    });
   }
 
   /**
-   * Records that the tick is due, unless it is done. Resolves then, and does not wait for the work:
-   * from now on some replica completes it. All replicas can call this for the same tick.
+   * Makes a past tick pending again, with all its attempts: one that was given up, skipped or done.
+   * Does not wait for the work, and has no effect on a tick that is pending.
    *
-   * @param tick the scheduled time, not that of the clock, which differs between replicas
-   * @param call by default it waits for an unavailable cluster without a limit
+   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` if the job has not reached the tick
    */
-  async trigger(tick: Date, call: Call = {}): Promise<void> {
-    checkArgument('the tick of trigger', tick, TICK);
-    checkOptions('trigger', call, CALL);
-    await this.#run(call, (operation) => this.#trigger(operation, [tick]));
-  }
-
-  /**
-   * Announces the next ticks of the schedule, and triggers those of the previous announcement whose
-   * time has passed. Call it at the start and after each tick, to catch up on ticks that no replica
-   * has seen.
-   *
-   * @param ticks as many as you want to catch up on after an outage, at most 1000
-   * @param call by default it waits for an unavailable cluster without a limit
-   */
-  async expect(ticks: readonly Date[], call: Call = {}): Promise<void> {
-    checkArgument('the ticks of expect', ticks, TICKS);
-    checkOptions('expect', call, CALL);
-    const announced = ticks.map((tick) => tick.toISOString()).join(' ');
-    await this.#run(call, (operation) => this.#announce(operation, announced));
+  async retry(tick: Date, call: Call = {}): Promise<void> {
+    checkArgument('the tick of retry', tick, TICK);
+    checkOptions('retry', call, CALL);
+    await run(this.#settings.context, call, (operation) => this.#retry(operation, tick.getTime()));
   }
 
   /** Aborts the runs of this replica, and waits until they have ended. Others complete them. */
   async close(): Promise<void> {
-    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', `job ${this.#name} is closed`));
-    await this.#following;
-    await Promise.all(this.#completing);
+    const message = `job ${this.#settings.name} is closed`;
+    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', message));
+    await this.#finished;
   }
 
   /** Calls {@link Job.close}. */
@@ -155,111 +204,25 @@ export class Job implements AsyncDisposable {
     return this.close();
   }
 
-  #run<T>({ signal, timeoutMs = Infinity }: Call, work: (operation: Operation) => Promise<T>) {
-    return run(untilClosed(this.#context), { signal, timeoutMs }, work);
-  }
-
-  async #trigger(operation: Operation, ticks: readonly Date[]): Promise<void> {
-    const unlessDone = ticks.map((tick) =>
-      opTxn({
-        compare: [compare(this.#recordKey(tick), 'value', '=', DONE)],
-        failure: [opPut(this.#pendingPrefix + tick.toISOString(), '')],
-      }),
-    );
-    await writeAll(this.#context, operation, unlessDone);
-  }
-
-  /** Triggers before it replaces, so that a crash in between loses no tick. */
-  async #announce(operation: Operation, announced: string): Promise<void> {
-    const { client } = this.#context;
-    const key = `${reservedPrefix(this.#name, 'job/')}expected`;
-    const [kv] = (await client.get(key, {}, operation.request)).kvs;
-    const previous = kv?.value.toString() ?? '';
-    // An older tick may be done, although its record has expired.
-    const isDue = (tick: Date) => this.#ageOf(tick) >= 0 && this.#ageOf(tick) < this.#keepMs;
-    // A transaction cannot put a key twice.
-    const ticks = [...new Set(previous.split(' '))].map(dateOf);
-    await this.#trigger(operation, ticks.filter(isDue));
-    // Usually another replica has announced the same.
-    if (previous === announced) return;
-    // An announcement that another replica has made meanwhile is at least as recent, and stays.
-    const isUnchanged = compare(key, 'modRevision', '=', kv?.modRevision ?? 0);
-    const replace = { compare: [isUnchanged], success: [opPut(key, announced)] };
-    await client.txn(replace, operation.repeatable);
-  }
-
-  /** Completes each pending tick. Throws when the job is closed, or the watch is rejected. */
-  async #follow(): Promise<void> {
-    const pending = new LiveMap(this.#context, text, this.#pendingPrefix);
-    const wanted = new Map<string, AbortController>();
-    pending.onChange(({ type, key }) => {
-      const tick = dateOf(key.slice(this.#pendingPrefix.length));
-      if (type === 'delete') {
-        wanted.get(key)?.abort();
-        wanted.delete(key);
-      } else if (!wanted.has(key) && TICK.accepts(tick) && key.endsWith(`/${tick.toISOString()}`)) {
-        const over = new AbortController();
-        wanted.set(key, over);
-        const completing = this.#retry(over.signal, tick, () =>
-          this.#attempt(key, tick, over.signal),
-        );
-        this.#completing.add(completing);
-        void completing.then(() => this.#completing.delete(completing));
-      }
-    });
-    const removeListener = onAbort(this.#closed.signal, () => void pending.close());
-    await new Promise<void>((resolve) => onAbort(pending.signal, resolve));
+  async #run(context: Context, ttlMs: number): Promise<void> {
+    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
+    const runner = new JobRunner(this.#settings);
+    await withLeases(context, { ...this.#settings, ttlMs }, (lease) => runner.takePart(lease));
     removeListener();
-    for (const over of wanted.values()) over.abort(pending.signal.reason);
-    throw pending.signal.reason;
+    await runner.untilEnded();
   }
 
-  /**
-   * Runs the tick or waits for another replica. Throws if the tick is still pending afterwards.
-   * @param signal ends the wait, but not the work
-   */
-  async #attempt(pendingKey: string, tick: Date, signal: AbortSignal): Promise<void> {
-    let isFailed = false;
-    const work = async (claim: Claim): Promise<void> => {
-      claim.signal.throwIfAborted();
-      try {
-        await this.#runWork(`tick ${tick.toISOString()} of ${this.#name}`, claim.signal, () =>
-          this.#work(Object.assign(claim, { tick: dateOf(tick.getTime()) })),
-        );
-      } catch (thrown) {
-        isFailed = !isAbort(thrown, claim.signal);
-        throw thrown;
-      }
-    };
-    const options = { keepMs: this.#keepMs, ttlMs: this.#ttlMs, signal };
-    const hooks = { stop: this.#closed.signal, onDone: [opDelete(pendingKey)] };
-    try {
-      const { ran } = await runOnce(this.#context, this.#recordKey(tick), work, options, hooks);
-      if (ran) return;
-    } catch (thrown) {
-      if (!isFailed || this.#ageOf(tick) < this.#keepMs) throw thrown;
-      const message = `tick ${tick.toISOString()} is older than keepMs, and is not repeated`;
-      const error = new CoordinationError('COORDINATION_TIMEOUT', message, { cause: thrown });
-      callBack(() => this.#onError(error, tick));
+  async #retry(operation: Operation, tick: number): Promise<void> {
+    const { context, keys, name } = this.#settings;
+    const { cursor } = await keys.readState(context, operation);
+    if (cursor === undefined || tick > cursor.time) {
+      throw badArgument(`job ${name} has not reached tick ${dateOf(tick).toISOString()} yet`);
     }
-    // The tick is given up, or was done already.
-    await run(this.#context, { signal }, ({ repeatable }) =>
-      this.#context.client.del(pendingKey, {}, repeatable),
-    );
-  }
-
-  #retry(signal: AbortSignal, tick: Date | undefined, attempt: () => Promise<void>): Promise<void> {
-    const onError = (error: Error): void => {
-      if (!isAbort(error, this.#closed.signal)) this.#onError(error, tick);
+    const record = putRecord(keys.ticks, tick, { attempts: 0, writer: '' });
+    const txn = {
+      compare: [isCreatedAt(tickKey(keys.ticks, tick), 0)],
+      success: [record, opDelete(tickKey(keys.failed, tick))],
     };
-    return retry(this.#context, { signal, maxPauseMs: MAX_RETRY_PAUSE_MS, onError }, attempt);
-  }
-
-  #recordKey(tick: Date): string {
-    return tickKey(this.#name, tick.toISOString());
-  }
-
-  #ageOf(tick: Date): number {
-    return this.#context.process.unixMs() - tick.getTime();
+    await context.client.txn(txn, operation.request);
   }
 }

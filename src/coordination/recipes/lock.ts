@@ -29,6 +29,7 @@ import {
   scanOldest,
 } from './own-keys.js';
 import { untilEvent } from './watch.js';
+import { supervise } from './work.js';
 
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
@@ -215,7 +216,12 @@ export async function withLock<R>(
   checkOptions('withLock', options, LOCK);
   const held = await acquireOrExplain(context, exclusiveLock(name), options);
   try {
-    const result = await work(held);
+    const result = await supervise(
+      context,
+      { lock: context.prefix + name },
+      { stop: held.signal },
+      () => work(held),
+    );
     const lost = held.lease.signal;
     if (!lost.aborted) return result;
     const message = `the work is done, but lock ${name} was lost before its end`;
@@ -343,7 +349,9 @@ export async function acquire(
   for (;;) {
     // `waitMs` includes times without a quorum.
     const call = { signal, timeoutMs: Math.max(timeoutMs, until - context.clock.now()) };
-    const lease = await run(context, call, (operation) => Lease.grant(context, ttlMs, operation));
+    const lease = await run(context, call, (operation) =>
+      Lease.grant(context, ttlMs, operation, context.prefix + wanted.name),
+    );
     try {
       const join = (operation: Operation) => joinQueue(context, operation, wanted, lease);
       const position = await run(context, call, join, lease.signal);

@@ -87,6 +87,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
   readonly #codec: Decoder<T>;
   readonly #onUnreadable: NonNullable<MirrorOptions['onUnreadable']>;
+  readonly #callBack: (listener: () => unknown) => void;
   readonly #staleAfterMs: number;
   readonly #closed = new AbortController();
   readonly #over = new AbortController();
@@ -112,6 +113,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#context = context;
     this.#codec = codec;
     this.#onUnreadable = onUnreadable;
+    const subject = { mirror: context.prefix + keyText(prefix) };
+    this.#callBack = (listener) => callBack(context, subject, listener);
     this.#staleAfterMs = staleAfterMs;
     this.#confirmedAt = context.clock.now();
     this.#following = this.#follow(prefix);
@@ -196,8 +199,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * Calls `listener` after every change. Returns a function that removes it. Its errors become
-   * uncaught exceptions.
+   * Calls `listener` after every change. Returns a function that removes it. Its errors go to the
+   * coordinator's logger.
    */
   onChange(listener: (event: PutEvent<T> | DeleteEvent<T>) => void): () => void {
     const own = (event: ChangeEvent<T>) => listener(event);
@@ -275,7 +278,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     const report = (): void => {
       if (signal.aborted || wasStale === this.isStale) return;
       wasStale = !wasStale;
-      callBack(() => onStale(wasStale));
+      this.#callBack(() => onStale(wasStale));
     };
     while (!signal.aborted) {
       await clock.sleep(wasStale ? intervalMs : Math.min(intervalMs, this.#freshMs), signal);
@@ -336,7 +339,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content = after;
     this.#incoming = null;
     this.#revision = revision;
-    for (const [key, error] of after.unreadable) callBack(() => this.#onUnreadable(error, key));
+    for (const [key, error] of after.unreadable)
+      this.#callBack(() => this.#onUnreadable(error, key));
     this.#notify(events);
   }
 
@@ -360,7 +364,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   #removeUnreadable(kv: KeyValue, error: CoordinationError): ChangeEvent<T> | null {
     const key = kv.key.toString('utf8');
     this.#content.unreadable.set(key, error);
-    callBack(() => this.#onUnreadable(error, key));
+    this.#callBack(() => this.#onUnreadable(error, key));
     const previous = this.#content.entries.get(key);
     return previous === undefined
       ? null
@@ -369,7 +373,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
 
   #notify(events: readonly ChangeEvent<T>[]): void {
     for (const event of events) {
-      for (const listener of [...this.#listeners]) callBack(() => listener(event));
+      for (const listener of [...this.#listeners]) this.#callBack(() => listener(event));
     }
   }
 }

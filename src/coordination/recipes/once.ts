@@ -1,12 +1,20 @@
+import { hasReason } from '../../client/errors.js';
 import { kvsOf, opGet, opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
-import { onAnyAbort } from '../../lib/on-abort.js';
+import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import { type Context, isLeaseNotFound, type Operation, run, untilClosed } from '../context.js';
+import {
+  type Context,
+  isLeaseNotFound,
+  type Operation,
+  type RecordLease,
+  run,
+  untilClosed,
+} from '../context.js';
 import { CoordinationError, hasCode } from '../errors.js';
-import { DEFAULT_TTL_MS, grantOnce, Lease } from '../lease.js';
+import { DEFAULT_TTL_MS, Lease, secondsOf } from '../lease.js';
 import type { Call, Holder } from '../types.js';
 import { isCreatedAt } from '../values.js';
 import {
@@ -20,7 +28,7 @@ import {
 import { Lock } from './lock.js';
 import { DONE } from './own-keys.js';
 import { type ReadResult, waitUntil } from './watch.js';
-import { type Claim, createClaim } from './work.js';
+import { type Claim, createClaim, supervise } from './work.js';
 
 /*
  * One key holds the state of the work:
@@ -28,20 +36,26 @@ import { type Claim, createClaim } from './work.js';
  *   absent ── a client claims it ──▶ `running` ── work returns ──▶ `done` ── keepMs ──▶ absent
  *                                        └── work throws, or the lease expires ──▶ absent
  *
- * `running` has the lease of the client that runs the work, `done` a lease that nobody renews.
+ * `running` has the lease of the client that runs the work, `done` a lease that it shares with
+ * other records of the same coordinator. Each new record renews that lease, until its time for
+ * sharing is over.
  */
 
 const RUNNING = 'running';
 /** Outlasts a key that is named after a date, in all time zones. */
-export const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
+const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The longest TTL of etcd. */
 const MAX_KEEP_MS = 9e12;
+/** Records share a lease if their times, and their `keepMs`, differ by less than this fraction. */
+const SHARING_FRACTION = 0.05;
+/** The pause between attempts to write a record while the cluster has no space. */
+const NO_SPACE_PAUSE_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
 export interface OnceOptions extends Call {
   /**
    * How long the cluster remembers that the work is done, in milliseconds. A later call runs it
-   * again. Each record is a key and a lease. Default: 48 hours.
+   * again. The record can stay a tenth longer, because records share leases. Default: 48 hours.
    */
   readonly keepMs?: number | undefined;
   /**
@@ -56,7 +70,7 @@ export interface OnceOptions extends Call {
   readonly waitMs?: number | undefined;
 }
 
-export const KEEP = rule(
+const KEEP = rule(
   `a number above 0, at most ${MAX_KEEP_MS}`,
   (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
 );
@@ -84,42 +98,29 @@ export async function once<R>(
   checkArgument('the key of once', key, is.string);
   checkArgument('the work of once', work, is.function);
   checkOptions('once', options, ONCE);
-  return runOnce(context, key, work, options, {});
-}
-
-/** What a job adds to `once`. */
-interface Hooks {
-  /** Aborts the signal of the claim. */
-  readonly stop?: AbortSignal;
-  /** Executed atomically with the record. */
-  readonly onDone?: Operations;
-}
-
-export async function runOnce<R>(
-  context: Context,
-  key: string,
-  work: (claim: Claim) => R | Promise<R>,
-  options: OnceOptions,
-  { stop, onDone = [] }: Hooks,
-): Promise<OnceResult<R>> {
-  const lock = await claimUnlessDone(context, key, options);
-  if (lock === null) return { ran: false };
+  const claimed = await claimUnlessDone(context, key, options);
+  if (claimed === null) return { ran: false };
+  const { lock, recordLease } = claimed;
+  void keepDuringWork(context, recordLease, lock.lease.signal);
   const stopped = new AbortController();
-  const removeListeners = onAnyAbort([lock.signal, stop], ({ reason }) => stopped.abort(reason));
+  const removeListener = onAbort(lock.signal, () => stopped.abort(lock.signal.reason));
   try {
-    const value = await work(createClaim(key, lock.token, lock.lease, stopped.signal));
+    const signals = { stop: stopped.signal };
+    const claim = createClaim(key, lock.token, lock.lease, signals);
+    const subject = { once: context.prefix + key };
+    const value = await supervise(context, subject, signals, () => work(claim));
     // After a success there is nothing to stop. After a failure, the release fires the signal.
-    removeListeners();
+    removeListener();
     const { signal } = lock.lease;
     const wasLost = signal.aborted;
     const reason: unknown = signal.reason;
     // Also after a loss. Otherwise work that blocks the event loop would run on every client.
-    const wasClaimed = await recordAsDone(context, lock, options, onDone);
+    const wasClaimed = await recordAsDone(context, claimed, options);
     if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);
     return { ran: true, value };
   } finally {
     await lock.release();
-    removeListeners();
+    removeListener();
   }
 }
 
@@ -134,21 +135,29 @@ export async function claimHolder(
   return isClaim ? readHolder(context, operation, key, kv) : undefined;
 }
 
+/** All that is needed to run the work and to record its result. */
+interface Claimed {
+  readonly lock: Lock;
+  readonly recordLease: RecordLease;
+}
+
 /** Waits for the claim of this client. Null: the work is done. */
 async function claimUnlessDone(
   context: Context,
   key: string,
   options: OnceOptions,
-): Promise<Lock | null> {
-  const { ttlMs = DEFAULT_TTL_MS } = options;
+): Promise<Claimed | null> {
+  const { ttlMs = DEFAULT_TTL_MS, keepMs = DEFAULT_KEEP_MS } = options;
   const askedAt = context.clock.now();
-  const claimOrRead = async (operation: Operation): Promise<ReadResult<Lock | null>> => {
+  const claimOrRead = async (operation: Operation): Promise<ReadResult<Claimed | null>> => {
     for (;;) {
       const { header, kvs } = await context.client.get(key, {}, operation.request);
       const [kv] = kvs;
       if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: header.revision };
-      const claim = await tryToClaim(context, operation, key, ttlMs, askedAt);
-      if (claim !== null) return { found: claim };
+      const recordLease = chooseRecordLease(context, keepMs);
+      await renewOrGrant(context, operation, recordLease);
+      const lock = await tryToClaim(context, operation, key, ttlMs, askedAt);
+      if (lock !== null) return { found: { lock, recordLease } };
     }
   };
   const awaited = { what: `another client has not finished ${key}`, range: { key }, filter: {} };
@@ -177,7 +186,7 @@ async function tryToClaim(
   ttlMs: number,
   askedAt: number,
 ): Promise<Lock | null> {
-  const lease = await Lease.grant(context, ttlMs, operation);
+  const lease = await Lease.grant(context, ttlMs, operation, context.prefix + key);
   try {
     const create = opPut(key, RUNNING, { lease: lease.leaseId });
     const send = (label: Operations) => {
@@ -203,28 +212,78 @@ async function tryToClaim(
   return null;
 }
 
+/** The client chooses the ID, so that concurrent calls share a lease that is not granted yet. */
+function chooseRecordLease({ clock, random, recordLeases }: Context, keepMs: number): RecordLease {
+  const ttlSeconds = secondsOf(keepMs);
+  const now = clock.now();
+  for (const lease of recordLeases) {
+    const excess = lease.ttlSeconds / ttlSeconds - 1;
+    if (lease.sharedUntil < now) recordLeases.delete(lease);
+    else if (excess >= 0 && excess <= SHARING_FRACTION) return lease;
+  }
+  const randomBits = () => BigInt(random.below(2 ** 31));
+  const id = (1n << 62n) | (randomBits() << 31n) | randomBits();
+  const lease = { id, ttlSeconds, sharedUntil: now + ttlSeconds * 1_000 * SHARING_FRACTION };
+  recordLeases.add(lease);
+  return lease;
+}
+
+async function renewOrGrant(
+  { client }: Context,
+  operation: Operation,
+  { id, ttlSeconds }: RecordLease,
+): Promise<void> {
+  try {
+    if ((await client.leaseKeepAlive(id, operation.request)).TTL > 0) return;
+  } catch (thrown) {
+    if (!isLeaseNotFound(thrown)) throw thrown;
+  }
+  try {
+    await client.leaseGrant(ttlSeconds, id, operation.repeatable);
+  } catch (thrown) {
+    if (!hasReason(thrown, 'LEASE_EXISTS')) throw thrown;
+  }
+}
+
+/** The work can take longer than `keepMs`. */
+async function keepDuringWork(context: Context, lease: RecordLease, signal: AbortSignal) {
+  for (;;) {
+    await context.clock.sleep(Math.min(lease.ttlSeconds * 1_000, DEFAULT_KEEP_MS) / 3, signal);
+    if (signal.aborted) return;
+    // If the lease expires, the record gets a new one.
+    await context.client.leaseKeepAlive(lease.id, { signal }).catch(() => undefined);
+  }
+}
+
 /**
- * Replaces the claim with the record. Waits for an unavailable cluster like the other clients:
- * giving up would make one of them repeat the work.
+ * Replaces the claim with the record. Waits for a cluster that is unavailable or full, like the
+ * other clients: giving up would make one of them repeat the work.
  *
  * @returns whether the claim has lasted until then, so that no other client has begun the work
  */
 async function recordAsDone(
   context: Context,
-  { key, token }: Lock,
+  { lock: { key, token }, recordLease }: Claimed,
   options: OnceOptions,
-  also: Operations,
 ): Promise<boolean> {
-  const { keepMs = DEFAULT_KEEP_MS, waitMs = Infinity } = options;
+  const { waitMs = Infinity } = options;
   const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
+  const record = [opPut(key, DONE, { lease: recordLease.id })];
+  // The record keeps the create revision, so a repeated request has the same result.
+  const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
+  const write = async (operation: Operation): Promise<boolean> => {
+    for (;;) {
+      try {
+        await renewOrGrant(context, operation, recordLease);
+        return (await context.client.txn(txn, operation.repeatable)).succeeded;
+      } catch (thrown) {
+        if (!hasReason(thrown, 'NO_SPACE') || operation.leftMs <= NO_SPACE_PAUSE_MS) throw thrown;
+        await context.clock.sleep(NO_SPACE_PAUSE_MS, operation.signal);
+      }
+    }
+  };
   try {
-    return await run(untilClosed(context), { timeoutMs }, async (operation) => {
-      const lease = await grantOnce(context, keepMs, operation);
-      const record = [opPut(key, DONE, { lease }), ...also];
-      // The record keeps the create revision, so a repeated request has the same result.
-      const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
-      return (await context.client.txn(txn, operation.repeatable)).succeeded;
-    });
+    return await run(untilClosed(context), { timeoutMs }, write);
   } catch (thrown) {
     throw mayRunTwice(key, `this could not be recorded (${asError(thrown).message})`, thrown);
   }

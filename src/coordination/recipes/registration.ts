@@ -37,7 +37,7 @@ export async function register<T>(
   const { ttlMs = DEFAULT_TTL_MS } = options;
   const bytes = encodeValue(key, value, codec);
   return run(context, options, async (operation) => {
-    const lease = await Lease.grant(context, ttlMs, operation);
+    const lease = await Lease.grant(context, ttlMs, operation, context.prefix + keyText(key));
     try {
       // No comparison: the latest registration wins.
       const { header } = await context.client.put(
@@ -78,6 +78,8 @@ export class Registration<in T = string> implements AsyncDisposable {
    * a while.
    */
   readonly #ownLeases: Set<bigint>;
+  /** The revision of the latest own write. A restore brings older ones back with other lease IDs. */
+  #revision: number;
 
   /** @internal */
   constructor(
@@ -93,6 +95,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     this.#value = value;
     this.#lease = lease;
     this.#ownLeases = new Set([lease.leaseId]);
+    this.#revision = revision;
     this.#finished = this.#run(revision);
   }
 
@@ -154,7 +157,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     const lease = this.#lease;
     for (;;) {
       const [kv] = (await client.get(this.#rawKey, {}, operation.request)).kvs;
-      if (kv !== undefined && !this.#ownLeases.has(kv.lease)) {
+      if (kv !== undefined && kv.modRevision > this.#revision && !this.#ownLeases.has(kv.lease)) {
         const conflict = new CoordinationError(
           'COORDINATION_CONFLICT',
           `another has put key ${this.key}`,
@@ -169,7 +172,9 @@ export class Registration<in T = string> implements AsyncDisposable {
           { compare: [compared], success: [put] },
           operation.repeatable,
         );
-        if (succeeded) return header.revision;
+        if (!succeeded) continue;
+        this.#revision = header.revision;
+        return header.revision;
       } catch (thrown) {
         if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
         throw thrown;
@@ -187,7 +192,8 @@ export class Registration<in T = string> implements AsyncDisposable {
         await this.#untilChanged(operation, from + 1);
         const old = this.#lease;
         if (old.signal.aborted) {
-          this.#lease = await Lease.grant(this.#context, this.#value.ttlMs, operation);
+          const name = this.#context.prefix + this.key;
+          this.#lease = await Lease.grant(this.#context, this.#value.ttlMs, operation, name);
           this.#ownLeases.add(this.#lease.leaseId);
         }
         from = await this.#putIfOwn(operation).catch((thrown: unknown) => {

@@ -1,3 +1,4 @@
+import { createHash } from 'node:crypto';
 import { crc32 } from '../../lib/crc32.js';
 import { groupBy } from '../../lib/group-by.js';
 
@@ -6,9 +7,10 @@ import { groupBy } from '../../lib/group-by.js';
  * its part from the same keys, so there is no leader. Safety does not depend on this file.
  *
  * Replicas can have different lists, for example during a deploy. Items that the same replicas list
- * form a group, and each group is divided evenly among these replicas. The oldest ones get the
- * remainder. So no share grows when a replica comes, and none shrinks when one goes: only the items
- * that the new replica gets or the old one had move.
+ * form a group, and each group is divided evenly among these replicas. The replicas have a fixed
+ * order, and the first ones get the remainder. So no share grows when a replica comes, and none
+ * shrinks when one goes: only the items that the new replica gets or the old one had move. The order
+ * is random, and differs between assignments, so that their remainders go to different replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -57,7 +59,6 @@ export function decodeList(list: string): Set<number> {
 
 /**
  * @param self the lease of this replica
- * @param replicas the oldest first
  * @param ownerOf the lease of the owner. Undefined: the item is free
  */
 export function shareOf(
@@ -66,7 +67,10 @@ export function shareOf(
   replicas: readonly Replica[],
   ownerOf: (item: string) => string | undefined,
 ): Share {
-  const listing = ({ checksum }: Item) => replicas.filter((one) => one.checksums.has(checksum));
+  // etcd numbers its leases in sequence.
+  const rank = ({ lease }: Replica) => createHash('sha256').update(lease).digest();
+  const ordered = [...replicas].sort((a, b) => Buffer.compare(rank(a), rank(b)));
+  const listing = ({ checksum }: Item) => ordered.filter((one) => one.checksums.has(checksum));
   const groups = groupBy(items, ({ checksum }) =>
     replicas.map(({ checksums }) => (checksums.has(checksum) ? 1 : 0)).join(''),
   );

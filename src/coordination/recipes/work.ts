@@ -1,21 +1,21 @@
 import { asError } from '../../lib/errors.js';
-import { emitProcessWarning } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
-import type { Context, Operation } from '../context.js';
+import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import type { Lease } from '../lease.js';
+import { Lease } from '../lease.js';
 import type { Operations } from './holder.js';
 
 /* What the recipes share that call functions of the application. */
 
 /** The pause after the first failure. It doubles with each further one. */
 const FIRST_RETRY_PAUSE_MS = 1_000;
+const MAX_RETRY_PAUSE_MS = 60_000;
 /** Half of the operations that a transaction can have by default. Nested ones count too. */
 const WRITES_PER_TXN = 64;
-/** Work that runs so long after its signal has fired causes a warning. */
+/** How long work has to stop after its signal has fired. */
 const SLOW_STOP_MS = 10_000;
 
-/** The right to run work: that of {@link Coordinator.once}, of a tick, or of an item. */
+/** The right to run the work of {@link Coordinator.once}, of a tick, or of an item. */
 export interface Claim {
   /** The key that stands for the claim, in the namespace in which it was made. */
   readonly key: string;
@@ -26,21 +26,31 @@ export interface Claim {
    * over, and with `COORDINATION_CLOSED`.
    */
   readonly signal: AbortSignal;
-  /** See {@link Lease.throwIfLost}. */
+  /** Throws if another client may take over. See {@link Lease.throwIfLost}. */
   throwIfLost(): void;
 }
 
-/** @param stop must be aborted when the lease is lost */
-export function createClaim(key: string, token: number, lease: Lease, stop: AbortSignal): Claim {
+/** The signals that end work. */
+export interface WorkSignals {
+  /** Tells the work to stop. It must also fire when the lease is lost. */
+  readonly stop: AbortSignal;
+  /** Fires when the work has lost its right to run. Without it, the work is never abandoned. */
+  readonly lost?: AbortSignal;
+}
+
+export function createClaim(key: string, token: number, lease: Lease, signals: WorkSignals): Claim {
   return {
     key,
     token,
     get signal() {
       // Reading the lease's signal checks the clock, which may abort `stop`.
       void lease.signal;
-      return stop;
+      return signals.stop;
     },
-    throwIfLost: () => lease.throwIfLost(),
+    throwIfLost() {
+      lease.throwIfLost();
+      signals.lost?.throwIfAborted();
+    },
   };
 }
 
@@ -57,69 +67,113 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
   return name === 'AbortError' || cause === reason;
 }
 
-/** Runs work for which others wait after `signal` has fired. */
-export type RunStoppable = (
-  what: string,
-  signal: AbortSignal,
-  work: () => unknown,
-) => Promise<void>;
-
-/** Warns of work that ignores its signal. Of all work that is aborted together, it names one. */
-export function warningIfIgnored({ clock, deadlines }: Context): RunStoppable {
-  let quietUntil = -Infinity;
-  const warn = (what: string): void => {
-    if (clock.now() < quietUntil) return;
-    quietUntil = clock.now() + SLOW_STOP_MS;
-    emitProcessWarning(
-      `${what} still runs ${SLOW_STOP_MS} ms after its signal has fired, and close() or the next ` +
-        'owner waits for it: end the work when its signal fires',
-      'RAFTKV_WORK_NOT_STOPPED',
-    );
-  };
-  return async (what, signal, work) => {
-    let deadlineId = 0;
+/**
+ * Runs work of the application, and warns if it still runs SLOW_STOP_MS after `stop`. If it still
+ * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and ignores
+ * the result of the work.
+ *
+ * @param subject the fields that name the work in the log
+ */
+export async function supervise<R>(
+  { clock, deadlines, logger }: Context,
+  subject: object,
+  { stop, lost }: WorkSignals,
+  work: () => R | Promise<R>,
+): Promise<R> {
+  const cleanUps: (() => void)[] = [];
+  const afterGrace = (signal: AbortSignal, onDeadline: () => void): void => {
     const removeListener = onAbort(signal, () => {
-      deadlineId = deadlines.add({
-        deadline: clock.now() + SLOW_STOP_MS,
-        onDeadline: () => warn(what),
-      });
+      const id = deadlines.add({ deadline: clock.now() + SLOW_STOP_MS, onDeadline });
+      cleanUps.push(() => deadlines.delete(id));
     });
-    try {
-      await work();
-    } finally {
-      removeListener();
-      deadlines.delete(deadlineId);
-    }
+    cleanUps.push(removeListener);
   };
+  afterGrace(stop, () => {
+    const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
+    logger.warn(fields, 'work still runs after its signal has fired');
+  });
+  const abandoned = new Promise<never>((_resolve, reject) => {
+    if (lost) afterGrace(lost, () => reject(asError(lost.reason)));
+  });
+  try {
+    return await Promise.race([work(), abandoned]);
+  } finally {
+    for (const cleanUp of cleanUps) cleanUp();
+  }
 }
 
-export interface Retries {
-  /** No attempt begins after it has fired. */
-  readonly signal: AbortSignal;
-  readonly maxPauseMs: number;
-  /** Receives each failure that is not caused by `signal`. */
-  readonly onError: (error: Error) => void;
-}
-
-/** Repeats `attempt` until it returns. Never rejects. */
+/**
+ * Repeats `attempt` until it returns or `signal` fires. Never rejects.
+ * @param onFailure receives each failure that is not caused by `signal`
+ */
 export async function retry(
   { clock }: Context,
-  { signal, maxPauseMs, onError }: Retries,
-  attempt: () => void | Promise<void>,
+  signal: AbortSignal,
+  onFailure: (error: Error) => void,
+  attempt: () => unknown,
 ): Promise<void> {
   let pauseMs = FIRST_RETRY_PAUSE_MS;
   while (!signal.aborted) {
     const begunAt = clock.now();
     try {
-      return await attempt();
+      await attempt();
+      return;
     } catch (thrown) {
-      if (!isAbort(thrown, signal)) callBack(() => onError(asError(thrown)));
+      if (!isAbort(thrown, signal)) onFailure(asError(thrown));
     }
     // Work that has run well for a long time does not fail repeatedly.
-    if (clock.now() - begunAt > maxPauseMs) pauseMs = FIRST_RETRY_PAUSE_MS;
+    if (clock.now() - begunAt > MAX_RETRY_PAUSE_MS) pauseMs = FIRST_RETRY_PAUSE_MS;
     if (!signal.aborted) await clock.sleep(pauseMs, signal);
-    pauseMs = Math.min(2 * pauseMs, maxPauseMs);
+    pauseMs = Math.min(2 * pauseMs, MAX_RETRY_PAUSE_MS);
   }
+}
+
+/** A replica's part in a job or an assignment. */
+interface Participant {
+  readonly name: string;
+  readonly ttlMs: number;
+  readonly closed: AbortSignal;
+  readonly onFailure: (error: Error) => void;
+}
+
+/** Calls `takePart` with a lease, and with a new one after each loss, until `closed` fires. */
+export function withLeases(
+  context: Context,
+  { name, ttlMs, closed, onFailure }: Participant,
+  takePart: (lease: Lease) => Promise<void>,
+): Promise<void> {
+  return retry(context, closed, onFailure, async () => {
+    while (!closed.aborted) {
+      const lease = await run(context, { signal: closed, timeoutMs: Infinity }, (operation) =>
+        Lease.grant(context, ttlMs, operation, name),
+      );
+      context.closing.waitFor({ name }, lease.signal);
+      await takePart(lease);
+    }
+  });
+}
+
+/**
+ * Runs the loop of a replica until its lease is lost or a signal fires. If the cluster refuses a
+ * request, the loop begins again after a pause, and the lease and the work continue meanwhile.
+ */
+export async function keepTrying(
+  context: Context,
+  lease: Lease,
+  signals: readonly AbortSignal[],
+  onFailure: (error: Error) => void,
+  loop: (operation: Operation) => Promise<void>,
+): Promise<void> {
+  const operation = new Operation(context, { timeoutMs: Infinity }, lease.signal, ...signals);
+  await retry(context, operation.signal, onFailure, async () => {
+    try {
+      await loop(operation);
+    } catch (thrown) {
+      if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
+      if (!operation.signal.aborted) throw thrown;
+    }
+  });
+  operation.end();
 }
 
 /**
@@ -139,18 +193,10 @@ export async function writeAll(
   return revision;
 }
 
-/** The default of the options `onError`. */
-export function warnOfFailure(what: string, error: Error): void {
-  emitProcessWarning(`${what} has failed: ${error.message}`, 'RAFTKV_WORK_FAILED');
-}
-
-/** Errors of the application's callbacks become uncaught exceptions, and stop no recipe. */
-export function callBack(run: () => void): void {
-  try {
-    run();
-  } catch (thrown) {
-    queueMicrotask(() => {
-      throw thrown;
-    });
-  }
+/** Calls a listener of the application. Its error is logged, and stops no recipe or process. */
+export function callBack({ logger }: Context, subject: object, listener: () => unknown): void {
+  const call = async (): Promise<unknown> => await listener();
+  call().catch((thrown: unknown) =>
+    logger.warn({ ...subject, err: asError(thrown) }, 'a listener has failed'),
+  );
 }

@@ -22,7 +22,15 @@ async function everythingIsClosed(coordinator: Coordinator): Promise<void> {
     isClosed(coordinator.counter('k').add()),
     isClosed(coordinator.once('k', () => 0)),
     isClosed(coordinator.holder('k')),
-    isClosed(Promise.resolve().then(() => coordinator.job('k', () => 0))),
+    isClosed(
+      Promise.resolve().then(() =>
+        coordinator.job(
+          'k',
+          () => null,
+          () => 0,
+        ),
+      ),
+    ),
     isClosed(Promise.resolve().then(() => coordinator.assign('k', [], () => 0))),
     isClosed(coordinator.tryLock('k')),
     isClosed(coordinator.lock('k')),

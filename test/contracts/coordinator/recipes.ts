@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { json } from '../../../src/coordination/index.js';
+import { type JobRun, json } from '../../../src/coordination/index.js';
 import type { Behaves } from '../coordinator.contract.js';
 
 /** Barriers, counters, queues, work that runs once, jobs and assignments. */
@@ -48,22 +48,25 @@ export function recipeContract(behaves: Behaves): void {
   });
 
   behaves('a later replica completes the tick of a closed one', async ({ join, name, until }) => {
-    const tick = new Date(0);
-    const runs: string[] = [];
-    const first = (await join()).job(name, async ({ signal }) => {
-      runs.push('begun');
-      await new Promise((resolve) => signal.addEventListener('abort', resolve));
-      signal.throwIfAborted();
-    });
-    await first.trigger(tick);
+    const schedule = (after: Date) => new Date(after.getTime() + 100);
+    const runs: JobRun[] = [];
+    const wait = async (run: JobRun): Promise<void> => {
+      runs.push(run);
+      await new Promise((resolve) => run.signal.addEventListener('abort', resolve));
+      run.signal.throwIfAborted();
+    };
+    // Two replicas begin at once. One alone would wait for others first.
+    const takePart = async (work: (run: JobRun) => unknown) =>
+      Promise.all([1, 2].map(async () => (await join()).job(name, schedule, work)));
+    const first = await takePart(wait);
     await until('the run has begun', () => runs.length === 1);
-    await first.close();
-    const later = await join();
-    later.job(name, (run) => runs.push(run.tick.toISOString()));
-    const pending = () => later.keys(`${name}/@raftkv/job/pending/`);
-    await until('the tick is done', async () => (await pending()).length === 0);
-    await first.trigger(tick);
-    assert.deepEqual([runs, await pending()], [['begun', tick.toISOString()], []]);
+    await Promise.all(first.map((job) => job.close()));
+    const later = await takePart((run) => runs.push(run));
+    await until('the next tick has begun', () => runs.length >= 3);
+    await Promise.all(later.map((job) => job.close()));
+    const start = runs[0]?.tick.getTime() ?? 0;
+    const seen = runs.slice(0, 3).map(({ tick, attempt }) => `${+tick - start}/${attempt}`);
+    assert.deepEqual(seen, ['0/1', '0/1', '100/1']);
   });
 
   behaves('assign spreads items over those who take part', async ({ join, name, until }) => {

@@ -1,0 +1,142 @@
+import { isDate } from 'node:util/types';
+import { dateOf } from '../../lib/this-process.js';
+import { badArgument } from '../errors.js';
+import { type Cursor, type JobState, predatesRestore, type TickRecord } from './job-state.js';
+
+/* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
+
+/** The cursor and the clocks are written at least this often, so a new schedule begins there. */
+const CHECKPOINT_MS = 10 * 60_000;
+/** A job keeps this number of failed ticks. They must fit into one transaction. */
+export const MAX_FAILED_TICKS = 100;
+
+/**
+ * Returns the first tick that is later than `after`, or null if there is none. All replicas must
+ * have the same schedule, including its time zone.
+ */
+export type Schedule = (after: Date) => Date | null;
+
+export interface Policy {
+  readonly schedule: Schedule;
+  readonly overlap: 'queue' | 'latest';
+  readonly concurrency: number;
+  readonly maxAttempts: number;
+  readonly catchUpWindowMs: number;
+}
+
+type Position = Omit<Cursor, 'clusterId'>;
+
+/** One decision, and the cursor after it. */
+export type Step = { readonly cursor: Position } & (
+  | { readonly kind: 'checkpoint' }
+  | { readonly kind: 'skip'; readonly first: number }
+  | { readonly kind: 'begin'; readonly tick: number; readonly attempt: number }
+  | { readonly kind: 'giveUp'; readonly tick: number; readonly record: TickRecord }
+  | { readonly kind: 'restore'; readonly ticks: readonly number[] }
+);
+
+/** Infinity: the schedule has ended. */
+function tickAfter(schedule: Schedule, time: number): number {
+  const after = dateOf(time);
+  const tick: unknown = schedule(after);
+  if (tick === null) return Infinity;
+  if (isDate(tick) && tick.getTime() > time) return tick.getTime();
+  const result = isDate(tick) ? tick.toJSON() : `a value of the type ${typeof tick}`;
+  throw badArgument(
+    `the schedule must return a Date after ${dateOf(time).toISOString()} or null, not ${result}`,
+  );
+}
+
+/** The first tick that has not begun. */
+export function nextTick(schedule: Schedule, { lastTick, time }: Position): number {
+  const tick = tickAfter(schedule, lastTick);
+  return tick > time ? tick : tickAfter(schedule, time);
+}
+
+/** The oldest ticks that have not begun, up to the time `until`. */
+export function dueTicks(schedule: Schedule, cursor: Position, until: number, limit: number) {
+  const ticks: number[] = [];
+  let tick = nextTick(schedule, cursor);
+  while (tick <= until && ticks.length < limit) {
+    ticks.push(tick);
+    tick = tickAfter(schedule, tick);
+  }
+  return ticks;
+}
+
+/** The last tick from `first` to `until`. A binary search, because there can be millions. */
+function latestTick(schedule: Schedule, first: number, until: number): number {
+  let [latest, end] = [first, until];
+  while (latest < end && tickAfter(schedule, latest) <= until) {
+    const middle = Math.floor((latest + end) / 2);
+    const tick = tickAfter(schedule, middle);
+    if (tick <= until) latest = tick;
+    else end = middle;
+  }
+  return latest;
+}
+
+/**
+ * The time that the clocks of most replicas have reached. Undefined if too few have published a
+ * reading since the last restore.
+ */
+export function agreedTime(state: JobState, now: number): number | undefined {
+  const times = [...state.clocks.values()]
+    .filter((stamp) => !predatesRestore(stamp, state, now))
+    .map(({ time }) => time)
+    .sort((a, b) => b - a);
+  return times[Math.floor(state.clocks.size / 2)];
+}
+
+/** When this replica must publish its clock again: at each tick, and for each checkpoint. */
+export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
+  const own = state.clocks.get(self);
+  if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
+  // A new job begins at the first readings.
+  if (state.cursor === undefined) return own.time + CHECKPOINT_MS;
+  const waiting = nextTick(schedule, state.cursor);
+  const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
+  return Math.min(tick, own.time + CHECKPOINT_MS);
+}
+
+/** Gives up all ticks that may have run in the history which a restore has discarded. */
+export function restoreStep({ schedule }: Policy, state: JobState, from: Position, time: number) {
+  const due = dueTicks(schedule, from, time, MAX_FAILED_TICKS);
+  const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
+  const cursor = { time, lastTick: due.at(-1) ?? from.lastTick };
+  return { kind: 'restore', ticks, cursor } satisfies Step;
+}
+
+/**
+ * @param time the agreed time
+ * @param isPausing whether a tick must still wait after its last attempt
+ * @returns null if there is nothing to do
+ */
+export function nextStep(
+  policy: Policy,
+  { cursor, ticks, runs }: JobState,
+  time: number,
+  isPausing: (tick: number) => boolean,
+): Step | null {
+  if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
+  const { schedule, concurrency } = policy;
+  const hasRoom = runs.size < concurrency;
+  // A tick keeps its place between its attempts, so that no later one overtakes it.
+  for (const [tick, record] of [...ticks].slice(0, concurrency)) {
+    if (runs.has(tick)) continue;
+    if (record.attempts >= policy.maxAttempts) return { kind: 'giveUp', tick, record, cursor };
+    const attempt = record.attempts + 1;
+    if (hasRoom && !isPausing(tick)) return { kind: 'begin', tick, attempt, cursor };
+  }
+
+  const first = nextTick(schedule, cursor);
+  if (first > time) {
+    const isDue = time - cursor.time >= CHECKPOINT_MS;
+    return isDue ? { kind: 'checkpoint', cursor: { ...cursor, time } } : null;
+  }
+  if (!hasRoom || ticks.size >= concurrency) return null;
+  const tick = policy.overlap === 'latest' ? latestTick(schedule, first, time) : first;
+  const windowStart = time - policy.catchUpWindowMs;
+  if (tick <= windowStart) return { kind: 'skip', first, cursor: { ...cursor, time: windowStart } };
+  return { kind: 'begin', tick, attempt: 1, cursor: { time: tick, lastTick: tick } };
+}

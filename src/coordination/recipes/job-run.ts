@@ -1,0 +1,134 @@
+import { compare, opDelete, opTxn } from '../../client/messages.js';
+import type { Txn } from '../../client/types.js';
+import { asError } from '../../lib/errors.js';
+import { shortText } from '../../lib/logger.js';
+import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
+import { dateOf } from '../../lib/this-process.js';
+import { type Context, run, within } from '../context.js';
+import { leaseLost, timedOut } from '../errors.js';
+import type { Lease } from '../lease.js';
+import { isCreatedAt } from '../values.js';
+import { type JobKeys, putRecord, tickKey } from './job-state.js';
+import { type Claim, createClaim, isAbort, supervise } from './work.js';
+
+/** One attempt to do the work of a tick. Work that stops early must throw. */
+export interface JobRun extends Claim {
+  /** The scheduled time. It can be long ago. */
+  readonly tick: Date;
+  /** 1 for the first attempt. An attempt that a deploy has interrupted does not count. */
+  readonly attempt: number;
+}
+
+/** What all attempts of a job on this replica share. */
+export interface RunSettings {
+  /** Its requests continue while the coordinator is closing. */
+  readonly context: Context;
+  /** With the namespace, for the log. */
+  readonly name: string;
+  readonly keys: JobKeys;
+  readonly work: (run: JobRun) => unknown;
+  readonly timeoutMs: number;
+  /** Fires when the job or its coordinator is closed. */
+  readonly closed: AbortSignal;
+  readonly onFailure: (error: Error, tick?: Date, attempt?: number) => void;
+}
+
+/** An attempt on this replica. The cluster has counted it, and has its key. */
+export class Attempt {
+  /** The work has ended, or was abandoned. */
+  readonly ended: Promise<unknown>;
+  /** The cluster has the result, or has refused it. */
+  readonly recorded: Promise<void>;
+  readonly #runKey: string;
+  readonly #tickKey: string;
+  readonly #lost = new AbortController();
+  #uncounted: Promise<void> | undefined;
+
+  constructor(
+    private readonly settings: RunSettings,
+    private readonly lease: Lease,
+    readonly tick: number,
+    private readonly attempt: number,
+    readonly token: number,
+  ) {
+    this.#runKey = tickKey(settings.keys.runs, tick);
+    this.#tickKey = tickKey(settings.keys.ticks, tick);
+    const working = this.#work();
+    this.ended = working;
+    this.recorded = working.then((result) => this.#write(result));
+  }
+
+  onKeyDeleted(): void {
+    this.#lost.abort(leaseLost(`key ${this.#runKey} was deleted`));
+  }
+
+  /** Returns the transaction that records the result. Never rejects. */
+  async #work(): Promise<Txn> {
+    const { keys, closed, onFailure } = this.settings;
+    const release = { compare: [this.#isOwn()], success: [opDelete(this.#runKey)] };
+    const stop = new AbortController();
+    const removeListeners = [
+      onAbort(this.lease.signal, () => this.#lost.abort(this.lease.signal.reason)),
+      onAnyAbort([this.#lost.signal, closed], ({ reason }) => stop.abort(reason)),
+      // Does not wait for the work, because the process may be killed before that has stopped.
+      onAbort(closed, () => {
+        if (this.#lost.signal.aborted) return;
+        this.#uncounted = this.#write(this.#update(this.attempt - 1));
+      }),
+    ];
+    try {
+      await this.#callWork(stop.signal);
+      // Also after a loss. Otherwise work that blocks the event loop would run on every replica.
+      const done = [opDelete(this.#tickKey), opDelete(tickKey(keys.failed, this.tick))];
+      return { success: [...done, opTxn(release)] };
+    } catch (thrown) {
+      const error = asError(isAbort(thrown, stop.signal) ? stop.signal.reason : thrown);
+      if (error !== closed.reason) onFailure(error, dateOf(this.tick), this.attempt);
+      if (this.#uncounted !== undefined) return release;
+      const update = opTxn(this.#update(this.attempt, shortText(error.message)));
+      return { ...release, success: [update, ...release.success] };
+    } finally {
+      for (const removeListener of removeListeners) removeListener();
+      await this.#uncounted;
+    }
+  }
+
+  #callWork(stop: AbortSignal): Promise<unknown> {
+    const { context, name, work, timeoutMs } = this.settings;
+    const signals = { stop, lost: this.#lost.signal };
+    const claim = createClaim(this.#runKey, this.token, this.lease, signals);
+    const jobRun = Object.assign(claim, { tick: dateOf(this.tick), attempt: this.attempt });
+    const timeout = () => timedOut(`the attempt has not ended within timeoutMs (${timeoutMs} ms)`);
+    return within(context, timeoutMs, timeout, (late) => {
+      onAbort(late, () => this.#lost.abort(late.reason));
+      claim.signal.throwIfAborted();
+      const subject = { job: name, tick: dateOf(this.tick) };
+      return supervise(context, subject, signals, () => work(jobRun));
+    });
+  }
+
+  #isOwn() {
+    return isCreatedAt(this.#runKey, this.token);
+  }
+
+  /** Does not bring back a tick that is done, or whose key an operator has deleted. */
+  #update(attempts: number, error?: string): Txn {
+    const record = { attempts, writer: this.lease.id, error };
+    return {
+      compare: [this.#isOwn(), compare(this.#tickKey, 'createRevision', '>', 0)],
+      success: [putRecord(this.settings.keys.ticks, this.tick, record)],
+    };
+  }
+
+  /** Waits for an unavailable cluster, until the coordinator is closed. Never rejects. */
+  async #write(txn: Txn): Promise<void> {
+    const { context, onFailure } = this.settings;
+    try {
+      await run(context, { timeoutMs: Infinity }, ({ repeatable }) =>
+        context.client.txn(txn, repeatable),
+      );
+    } catch (thrown) {
+      if (!context.signal.aborted) onFailure(asError(thrown));
+    }
+  }
+}

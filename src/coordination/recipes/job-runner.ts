@@ -1,0 +1,289 @@
+import { kvsOf, opDelete, opGet, opPut } from '../../client/messages.js';
+import type { KeyValue } from '../../client/types.js';
+import { onAbort } from '../../lib/on-abort.js';
+import { dateOf } from '../../lib/this-process.js';
+import { type Operation, run } from '../context.js';
+import { CoordinationError } from '../errors.js';
+import type { Lease } from '../lease.js';
+import { isCreatedAt, prefixRange } from '../values.js';
+import { labelOf, type Operations } from './holder.js';
+import {
+  agreedTime,
+  clockDueAt,
+  MAX_FAILED_TICKS,
+  nextStep,
+  nextTick,
+  type Policy,
+  restoreStep,
+  type Step,
+} from './job-policy.js';
+import { Attempt, type RunSettings } from './job-run.js';
+import { deleteAll, type JobState, predatesRestore, putRecord, tickKey } from './job-state.js';
+import { untilEvent } from './watch.js';
+import { keepTrying } from './work.js';
+
+/** A replica that finds itself alone waits this long for others, before it trusts its own clock. */
+const ALONE_MS = 3_000;
+const MAX_BACKOFF_MS = 10 * 60_000;
+/** The replica whose attempt has failed waits longer than the others, since it may be the cause. */
+const SAME_REPLICA_PAUSE_MS = 500;
+/** The wall clock can jump, so a replica reads it at least this often. */
+const MAX_SLEEP_MS = 60_000;
+/** A tick that has not begun after this time causes a warning. */
+const LATE_MS = 10_000;
+const LATE_WARNING_INTERVAL_MS = 60_000;
+const NO_RESULT = 'its process has ended or has lost its lease';
+const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
+
+export interface JobSettings extends RunSettings, Policy {
+  readonly backoffMs: number;
+  readonly onGivenUp: (error: Error, tick: Date) => void;
+}
+
+/** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
+export class JobRunner {
+  /** Includes those of earlier leases, until their results are recorded. */
+  readonly #attempts = new Set<Attempt>();
+  /** When each tick may begin again, by the revision of its record. On the monotonic clock. */
+  #pauses = new Map<number, number>();
+  /** The cursor at the last read. Only a restore moves it back. */
+  #lastCursor: JobState['cursor'];
+  #quietUntil = -Infinity;
+  /** Ends the wait of the current round. */
+  #woken = new AbortController();
+
+  constructor(private readonly settings: JobSettings) {}
+
+  /** Takes part until the lease is lost, or until the job is closed and its attempts have ended. */
+  async takePart(lease: Lease): Promise<void> {
+    const { context, closed, onFailure } = this.settings;
+    const aloneUntil = context.clock.now() + ALONE_MS;
+    const loop = async (operation: Operation): Promise<void> => {
+      for (;;) await this.#round(operation, lease, aloneUntil);
+    };
+    await keepTrying(context, lease, [closed], onFailure, loop);
+    const recorded = Promise.all([...this.#attempts].map((attempt) => attempt.recorded));
+    await Promise.race([recorded, new Promise<void>((resolve) => onAbort(lease.signal, resolve))]);
+    // After a loss, the others must still wait for the work, but this replica need not.
+    if (lease.signal.aborted) void this.untilEnded().then(() => lease.close());
+    else await lease.close();
+  }
+
+  /** Resolves when all work has ended or was abandoned. */
+  async untilEnded(): Promise<void> {
+    await Promise.all([...this.#attempts].map(({ ended }) => ended));
+  }
+
+  async #round(operation: Operation, lease: Lease, aloneUntil: number): Promise<void> {
+    const { context, keys, schedule } = this.settings;
+    const { client, clock, process } = context;
+    this.#woken = new AbortController();
+    const state = await keys.readState(context, operation);
+    if (await this.#reconcileAttempts(operation, lease, state)) return;
+
+    const now = process.unixMs();
+    const publishInMs = clockDueAt(schedule, state, lease.id, now) - now;
+    if (publishInMs <= 0) {
+      const stamp = JSON.stringify({ time: now, clusterId: state.clusterId });
+      const options = { lease: lease.leaseId };
+      await client.put(keys.clocks + lease.id, stamp, options, operation.repeatable);
+      return;
+    }
+
+    this.#updatePauses(state, lease);
+    const isAlone = state.clocks.size < 2 && clock.now() < aloneUntil;
+    const time = isAlone ? undefined : agreedTime(state, now);
+    const step = time === undefined ? null : this.#chooseStep(state, time, now);
+    if (step !== null) return this.#takeStep(operation, lease, state, step);
+    const timersMs = [aloneUntil, ...this.#pauses.values()].map((at) => at - clock.now());
+    const waitMs = Math.min(publishInMs, MAX_SLEEP_MS, ...timersMs.filter((ms) => ms > 0));
+    await this.#untilChanged(operation, state, waitMs);
+  }
+
+  /**
+   * Stops attempts whose keys are gone. Releases a key whose attempt has ended without doing that,
+   * and returns true then.
+   */
+  async #reconcileAttempts(operation: Operation, lease: Lease, { runs }: JobState) {
+    const attempts = [...this.#attempts];
+    for (const attempt of attempts) {
+      if (runs.get(attempt.tick)?.createRevision !== attempt.token) attempt.onKeyDeleted();
+    }
+    const isLeftOver = (kv: KeyValue): boolean =>
+      kv.lease === lease.leaseId && !attempts.some(({ token }) => token === kv.createRevision);
+    const kv = [...runs.values()].find(isLeftOver);
+    if (kv === undefined) return false;
+    const txn = { compare: [isCreatedAt(kv.key, kv.createRevision)], success: [opDelete(kv.key)] };
+    await this.settings.context.client.txn(txn, operation.repeatable);
+    return true;
+  }
+
+  /** The pause of a tick begins when this replica sees that it does not run. */
+  #updatePauses({ ticks, runs }: JobState, lease: Lease): void {
+    const { context, backoffMs } = this.settings;
+    const before = this.#pauses;
+    this.#pauses = new Map();
+    for (const [tick, { attempts, writer, modRevision }] of ticks) {
+      if (runs.has(tick) || attempts === 0) continue;
+      const pauseMs = Math.min(backoffMs * 2 ** (attempts - 1), MAX_BACKOFF_MS);
+      const extraMs = writer === lease.id ? SAME_REPLICA_PAUSE_MS : 0;
+      const end = before.get(modRevision) ?? context.clock.now() + pauseMs + extraMs;
+      this.#pauses.set(modRevision, end);
+    }
+  }
+
+  #chooseStep(state: JobState, time: number, now: number): Step | null {
+    const { settings } = this;
+    const { cursor, ticks } = state;
+    if (cursor !== undefined) {
+      const last = this.#lastCursor;
+      const reached = last?.createRevision === cursor.createRevision ? last.time : cursor.time;
+      if (cursor.time < reached || predatesRestore(cursor, state, Math.max(now, time))) {
+        return restoreStep(settings, state, cursor, Math.max(time, cursor.time, reached));
+      }
+    }
+    this.#lastCursor = cursor;
+    this.#warnIfLate(state, time, now);
+    const isPausing = (tick: number): boolean => {
+      const end = this.#pauses.get(ticks.get(tick)?.modRevision ?? 0) ?? -Infinity;
+      return settings.context.clock.now() < end;
+    };
+    const step = nextStep(settings, state, time, isPausing);
+    if (step?.kind !== 'begin') return step;
+    // The work of an earlier lease may still be stopping, or its result may be on its way.
+    const attempts = [...this.#attempts];
+    const isBusy = attempts.length >= settings.concurrency;
+    return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
+  }
+
+  #warnIfLate({ cursor, ticks }: JobState, time: number, now: number): void {
+    const { context, name, schedule, overlap } = this.settings;
+    if (cursor === undefined || context.clock.now() < this.#quietUntil) return;
+    const tick = nextTick(schedule, cursor);
+    const isLate = now - tick >= LATE_MS && (overlap === 'queue' || ticks.size === 0);
+    const fields = { job: name, agreedTime: dateOf(time) };
+    if (isLate) {
+      const late = { ...fields, tick: dateOf(tick), waitsFor: [...ticks.keys()].map(dateOf) };
+      context.logger.warn(late, 'a job is behind its schedule');
+    } else if (cursor.time - now >= LATE_MS) {
+      const ahead = { ...fields, cursor: dateOf(cursor.time) };
+      context.logger.warn(ahead, 'a job is ahead of the clock of this replica');
+    } else {
+      return;
+    }
+    this.#quietUntil = context.clock.now() + LATE_WARNING_INTERVAL_MS;
+  }
+
+  async #takeStep(operation: Operation, lease: Lease, state: JobState, step: Step): Promise<void> {
+    const { context, keys, name } = this.settings;
+    if (step.kind === 'begin') {
+      await this.#begin(lease, state, step);
+    } else if (step.kind === 'giveUp' || step.kind === 'restore') {
+      await this.#giveUp(operation, lease, state, step);
+    } else {
+      const { succeeded } = await this.#commit(lease, state, step, [], keys.cursor);
+      if (!succeeded || step.kind !== 'skip') return;
+      const fields = { job: name, from: dateOf(step.first), to: dateOf(step.cursor.time) };
+      context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
+    }
+  }
+
+  async #begin(lease: Lease, state: JobState, step: Step & { kind: 'begin' }): Promise<void> {
+    const { context, keys } = this.settings;
+    const runKey = tickKey(keys.runs, step.tick);
+    const writes = [
+      putRecord(keys.ticks, step.tick, { attempts: step.attempt, writer: lease.id }),
+      opPut(runKey, labelOf(context), { lease: lease.leaseId }),
+    ];
+    const { witness } = await this.#commit(lease, state, step, writes, runKey);
+    if (witness?.lease !== lease.leaseId) return;
+    const token = witness.createRevision;
+    const attempt = new Attempt(this.settings, lease, step.tick, step.attempt, token);
+    this.#attempts.add(attempt);
+    void attempt.recorded.then(() => {
+      this.#attempts.delete(attempt);
+      this.#woken.abort(null);
+    });
+  }
+
+  async #giveUp(
+    operation: Operation,
+    lease: Lease,
+    state: JobState,
+    step: Step & { kind: 'giveUp' | 'restore' },
+  ): Promise<void> {
+    const { context, keys, onGivenUp } = this.settings;
+    const isRestore = step.kind === 'restore';
+    const ticks = isRestore ? step.ticks : [step.tick];
+    const error = isRestore ? RESTORED : (step.record.error ?? NO_RESULT);
+    const puts = ticks.map((tick) => {
+      const attempts = state.ticks.get(tick)?.attempts ?? 0;
+      return putRecord(keys.failed, tick, { attempts, writer: lease.id, error });
+    });
+    const deletions = isRestore
+      ? [deleteAll(keys.ticks), deleteAll(keys.runs)]
+      : [opDelete(tickKey(keys.ticks, step.tick))];
+    const [first] = ticks;
+    const key = first === undefined ? keys.cursor : tickKey(keys.failed, first);
+    const { witness } = await this.#commit(lease, state, step, [...puts, ...deletions], key);
+    const isOwn =
+      witness && witness.modRevision > state.revision && witness.value.includes(lease.id);
+    if (first === undefined || isOwn !== true) return;
+
+    const [from, to] = [first, step.cursor.time].map((time) => dateOf(time).toISOString());
+    const what = isRestore
+      ? `the ticks from ${from} to ${to}`
+      : `tick ${from} after ${step.record.attempts} attempts`;
+    const message = `gave up ${what} (${error}): call retry(tick) to run a tick again`;
+    onGivenUp(new CoordinationError('COORDINATION_GAVE_UP', message), dateOf(first));
+
+    const oldestKept = [...(await keys.readFailed(context, operation)).keys()].at(
+      -MAX_FAILED_TICKS,
+    );
+    if (oldestKept === undefined) return;
+    const rangeEnd = tickKey(keys.failed, oldestKept);
+    await context.client.del(keys.failed, { rangeEnd }, operation.repeatable);
+  }
+
+  /**
+   * Writes a step, unless another replica was faster. Closing the job does not interrupt this,
+   * because an attempt that was counted must be handed over.
+   *
+   * @param witnessKey is read afterwards. It tells who has won, even if the client has repeated the
+   *   request after a lost response
+   */
+  async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
+    const { context, keys } = this.settings;
+    const txn = {
+      compare: keys.isCurrent(state, 'tick' in step ? step.tick : undefined),
+      success: [keys.putCursor(state, step.cursor), ...writes, opGet(witnessKey)],
+      failure: [opGet(witnessKey)],
+    };
+    const send = ({ repeatable }: Operation) => context.client.txn(txn, repeatable);
+    const { succeeded, responses } = await run(
+      context,
+      { timeoutMs: Infinity },
+      send,
+      lease.signal,
+    );
+    return { succeeded, witness: kvsOf(responses.at(-1))[0] };
+  }
+
+  /** Waits until a key changes or an attempt ends, at most for `waitMs`. */
+  async #untilChanged({ signal }: Operation, state: JobState, waitMs: number): Promise<void> {
+    const { context, keys } = this.settings;
+    const woken = this.#woken;
+    void context.clock.sleep(waitMs, woken.signal).then(() => woken.abort(null));
+    const event = (operation: Operation) =>
+      untilEvent(context, operation, prefixRange(keys.active), {
+        startRevision: state.revision + 1,
+      });
+    try {
+      await run(context, { signal }, event, woken.signal);
+    } catch (thrown) {
+      if (thrown !== woken.signal.reason) throw thrown;
+    } finally {
+      woken.abort(null);
+    }
+  }
+}
