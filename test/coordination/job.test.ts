@@ -242,6 +242,22 @@ test('a job that a lone replica has run ahead is reported, and begins anew witho
   assert.deepEqual(done, [1, 2]);
 });
 
+test('a wrong clock does not count twice after a restart of its replica', async () => {
+  const { clock, done, join } = replicas();
+  const start = (host: string, skewMs: number) => {
+    const joined = join({ host, skewMs });
+    joined.coordinator.job('j', every(MINUTE_MS), ({ tick }) => done.push(+tick / MINUTE_MS));
+    return joined;
+  };
+  start('right', 0);
+  const wrong = start('wrong', HOUR_MS);
+  await clock.run(MINUTE_MS);
+  wrong.client.close();
+  start('wrong', HOUR_MS);
+  await clock.run(MINUTE_MS);
+  assert.deepEqual(done, [1, 2]);
+});
+
 test('a job at the limit of leases runs each tick once', async () => {
   const { clock, cluster, done, errors, start } = replicas();
   for (let replica = 0; replica < 3; replica++) start();

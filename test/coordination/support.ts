@@ -29,6 +29,7 @@ export interface World {
 }
 
 interface JoinOptions extends CoordinatorOptions {
+  readonly host?: string;
   /** How far the wall clock of this process is ahead. */
   readonly skewMs?: number;
 }
@@ -94,10 +95,10 @@ export function world(): World {
     clock,
     cluster,
     log,
-    join({ skewMs = 0, ...options } = {}) {
+    join({ host = 'fake', skewMs = 0, ...options } = {}) {
       const channel = new FakeChannel(cluster, clock);
       const client = new ClusterClient([channel], { clock, random });
-      const process = { host: 'fake', pid: ++pid, unixMs: () => clock.now() + skewMs };
+      const process = { host, pid: ++pid, unixMs: () => clock.now() + skewMs };
       return {
         channel,
         client,

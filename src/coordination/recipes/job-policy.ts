@@ -1,7 +1,15 @@
 import { isDate } from 'node:util/types';
+import { groupBy } from '../../lib/group-by.js';
 import { dateOf } from '../../lib/this-process.js';
 import { badArgument } from '../errors.js';
-import { type Cursor, type JobState, predatesRestore, type TickRecord } from './job-state.js';
+import {
+  type Cursor,
+  type JobState,
+  predatesRestore,
+  type Reading,
+  type Stored,
+  type TickRecord,
+} from './job-state.js';
 
 /* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
 
@@ -76,16 +84,25 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
   return latest;
 }
 
+/** The readings of each host. A replica that has restarted has two until its old lease expires. */
+export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
+  return [...groupBy([...clocks.values()], ({ host }) => host).values()];
+}
+
 /**
- * The time that the clocks of most replicas have reached. Undefined if too few have published a
+ * The time that the clocks of most hosts have reached. Undefined if too few have published a
  * reading since the last restore.
  */
 export function agreedTime(state: JobState, now: number): number | undefined {
-  const times = [...state.clocks.values()]
-    .filter((stamp) => !predatesRestore(stamp, state, now))
-    .map(({ time }) => time)
-    .sort((a, b) => b - a);
-  return times[Math.floor(state.clocks.size / 2)];
+  const timeSinceRestore = (reading: Stored<Reading>): number =>
+    predatesRestore(reading, state, now) ? -Infinity : reading.time;
+  const hosts = readingsByHost(state).map((all) => reachedByMost(all.map(timeSinceRestore)));
+  const time = reachedByMost(hosts);
+  return time === -Infinity ? undefined : time;
+}
+
+function reachedByMost(times: readonly number[]): number {
+  return [...times].sort((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
 }
 
 /** When this replica must publish its clock again: at each tick, and for each checkpoint. */

@@ -14,6 +14,7 @@ import {
   nextStep,
   nextTick,
   type Policy,
+  readingsByHost,
   restoreStep,
   type Step,
 } from './job-policy.js';
@@ -22,7 +23,7 @@ import { deleteAll, type JobState, predatesRestore, putRecord, tickKey } from '.
 import { untilEvent } from './watch.js';
 import { keepTrying } from './work.js';
 
-/** A replica that finds itself alone waits this long for others, before it trusts its own clock. */
+/** A host that finds itself alone waits this long for others, before it trusts its own clock. */
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
 /** The replica whose attempt has failed waits longer than the others, since it may be the cause. */
@@ -49,6 +50,8 @@ export class JobRunner {
   /** The cursor at the last read. Only a restore moves it back. */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
+  /** When the wait for other hosts ends. Undefined if there are others. */
+  #aloneUntil: number | undefined;
   /** Ends the wait of the current round. */
   #woken = new AbortController();
 
@@ -57,9 +60,9 @@ export class JobRunner {
   /** Takes part until the lease is lost, or until the job is closed and its attempts have ended. */
   async takePart(lease: Lease): Promise<void> {
     const { context, closed, onFailure } = this.settings;
-    const aloneUntil = context.clock.now() + ALONE_MS;
+    this.#aloneUntil = undefined;
     const loop = async (operation: Operation): Promise<void> => {
-      for (;;) await this.#round(operation, lease, aloneUntil);
+      for (;;) await this.#round(operation, lease);
     };
     await keepTrying(context, lease, [closed], onFailure, loop);
     const recorded = Promise.all([...this.#attempts].map((attempt) => attempt.recorded));
@@ -74,7 +77,7 @@ export class JobRunner {
     await Promise.all([...this.#attempts].map(({ ended }) => ended));
   }
 
-  async #round(operation: Operation, lease: Lease, aloneUntil: number): Promise<void> {
+  async #round(operation: Operation, lease: Lease): Promise<void> {
     const { context, keys, schedule } = this.settings;
     const { client, clock, process } = context;
     this.#woken = new AbortController();
@@ -84,19 +87,22 @@ export class JobRunner {
     const now = process.unixMs();
     const publishInMs = clockDueAt(schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      const stamp = JSON.stringify({ time: now, clusterId: state.clusterId });
+      const stamp = JSON.stringify({ time: now, clusterId: state.clusterId, host: process.host });
       const options = { lease: lease.leaseId };
       await client.put(keys.clocks + lease.id, stamp, options, operation.repeatable);
       return;
     }
 
     this.#updatePauses(state, lease);
-    const isAlone = state.clocks.size < 2 && clock.now() < aloneUntil;
-    const time = isAlone ? undefined : agreedTime(state, now);
+    if (readingsByHost(state).length > 1) this.#aloneUntil = undefined;
+    else this.#aloneUntil ??= clock.now() + ALONE_MS;
+    const waitsUntil = this.#aloneUntil ?? -Infinity;
+    const decidedAt = clock.now();
+    const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
     const step = time === undefined ? null : this.#chooseStep(state, time, now);
     if (step !== null) return this.#takeStep(operation, lease, state, step);
-    const timersMs = [aloneUntil, ...this.#pauses.values()].map((at) => at - clock.now());
-    const waitMs = Math.min(publishInMs, MAX_SLEEP_MS, ...timersMs.filter((ms) => ms > 0));
+    const timers = [waitsUntil, ...this.#pauses.values()].filter((at) => at > decidedAt);
+    const waitMs = Math.min(publishInMs, MAX_SLEEP_MS, ...timers.map((at) => at - decidedAt));
     await this.#untilChanged(operation, state, waitMs);
   }
 

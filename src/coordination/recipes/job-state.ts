@@ -35,6 +35,10 @@ export interface Stamp {
   readonly clusterId: string;
 }
 
+export interface Reading extends Stamp {
+  readonly host: string;
+}
+
 export interface Cursor extends Stamp {
   /** The last tick that has begun. A schedule may count its intervals from there. */
   readonly lastTick: number;
@@ -57,12 +61,13 @@ export interface JobState {
   readonly clusterId: string;
   readonly cursor: Stored<Cursor> | undefined;
   /** By lease ID. */
-  readonly clocks: ReadonlyMap<string, Stored<Stamp>>;
+  readonly clocks: ReadonlyMap<string, Stored<Reading>>;
   readonly ticks: ReadonlyMap<number, Stored<TickRecord>>;
   readonly runs: ReadonlyMap<number, KeyValue>;
 }
 
 const STAMP = { time: is.number, clusterId: is.string };
+const READING = { ...STAMP, host: is.string };
 const CURSOR = { ...STAMP, lastTick: is.number };
 const TICK_RECORD = { attempts: is.integerFrom(0) };
 
@@ -94,7 +99,7 @@ export class JobKeys {
       revision: header.revision,
       clusterId: formatPaddedId(header.clusterId),
       cursor: cursor && parse<Cursor>(cursor, CURSOR),
-      clocks: new Map(clocks.map(([id, kv]) => [id, parse<Stamp>(kv, STAMP)])),
+      clocks: new Map(clocks.map(([id, kv]) => [id, parse<Reading>(kv, READING)])),
       ticks: parseRecords(this.ticks, kvs),
       runs: new Map(byTick(this.runs, kvs)),
     };

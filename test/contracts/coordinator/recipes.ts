@@ -55,15 +55,13 @@ export function recipeContract(behaves: Behaves): void {
       await new Promise((resolve) => run.signal.addEventListener('abort', resolve));
       run.signal.throwIfAborted();
     };
-    // Two replicas begin at once. One alone would wait for others first.
-    const takePart = async (work: (run: JobRun) => unknown) =>
-      Promise.all([1, 2].map(async () => (await join()).job(name, schedule, work)));
-    const first = await takePart(wait);
+    const first = (await join()).job(name, schedule, wait);
+    const later = await join();
     await until('the run has begun', () => runs.length === 1);
-    await Promise.all(first.map((job) => job.close()));
-    const later = await takePart((run) => runs.push(run));
+    await first.close();
+    const job = later.job(name, schedule, (run) => runs.push(run));
     await until('the next tick has begun', () => runs.length >= 3);
-    await Promise.all(later.map((job) => job.close()));
+    await job.close();
     const start = runs[0]?.tick.getTime() ?? 0;
     const seen = runs.slice(0, 3).map(({ tick, attempt }) => `${+tick - start}/${attempt}`);
     assert.deepEqual(seen, ['0/1', '0/1', '100/1']);
