@@ -342,7 +342,9 @@ export class FakeChannel implements Channel {
       cancel: stop,
       send: (message) => {
         if (call.path === WatchService.Watch.path) {
-          setImmediate(() => (stopWatch = this.#watch(message, reply)));
+          setImmediate(() => {
+            if (this.#streams.has(finish)) stopWatch = this.#watch(message, reply);
+          });
         } else {
           // The client sends one renewal per stream.
           const end = (response: Buffer): void => (reply(response), finish(null));
