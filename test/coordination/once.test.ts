@@ -68,6 +68,15 @@ test('work does not begin unless its record has a lease, which outlasts the work
   assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
 });
 
+test('work that hangs does not keep other records from expiring', async () => {
+  const { clock, cluster, join } = world();
+  const { coordinator } = join();
+  void coordinator.once('hangs', never, { keepMs: 60_000 });
+  await coordinator.once('returns', () => 0, { keepMs: 60_000 });
+  await clock.run(66_000);
+  assert.deepEqual([cluster.valueOf('hangs'), cluster.valueOf('returns')], ['running', undefined]);
+});
+
 test('a waiting client takes over from one that is cut off, after its signal has fired', async () => {
   const { clock, join } = world();
   const { coordinator, channel } = join();

@@ -48,8 +48,8 @@ const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 const MAX_KEEP_MS = 9e12;
 /** Records share a lease if their times, and their `keepMs`, differ by less than this fraction. */
 const SHARING_FRACTION = 0.05;
-/** The pause between attempts to write a record while the cluster has no space. */
-const NO_SPACE_PAUSE_MS = 1_000;
+/** The pause after the cluster has refused a record or its lease. */
+const REFUSED_PAUSE_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
 export interface OnceOptions extends Call {
@@ -100,8 +100,8 @@ export async function once<R>(
   checkOptions('once', options, ONCE);
   const claimed = await claimUnlessDone(context, key, options);
   if (claimed === null) return { ran: false };
-  const { lock, recordLease } = claimed;
-  void keepDuringWork(context, recordLease, lock.lease.signal);
+  const { lock } = claimed;
+  void keepRecordLease(untilClosed(context), claimed, options.keepMs ?? DEFAULT_KEEP_MS);
   const stopped = new AbortController();
   const removeListener = onAbort(lock.signal, () => stopped.abort(lock.signal.reason));
   try {
@@ -138,7 +138,7 @@ export async function claimHolder(
 /** All that is needed to run the work and to record its result. */
 interface Claimed {
   readonly lock: Lock;
-  readonly recordLease: RecordLease;
+  recordLease: RecordLease;
 }
 
 /** Waits for the claim of this client. Null: the work is done. */
@@ -218,7 +218,7 @@ function chooseRecordLease({ clock, random, recordLeases }: Context, keepMs: num
   const now = clock.now();
   for (const lease of recordLeases) {
     const excess = lease.ttlSeconds / ttlSeconds - 1;
-    if (lease.sharedUntil < now) recordLeases.delete(lease);
+    if (lease.sharedUntil <= now) recordLeases.delete(lease);
     else if (excess >= 0 && excess <= SHARING_FRACTION) return lease;
   }
   const randomBits = () => BigInt(random.below(2 ** 31));
@@ -245,13 +245,26 @@ async function renewOrGrant(
   }
 }
 
-/** The work can take longer than `keepMs`. */
-async function keepDuringWork(context: Context, lease: RecordLease, signal: AbortSignal) {
+/**
+ * Makes sure that long work has a lease for its record. It moves on to the current shared lease,
+ * because renewing the first one would also keep the records of other work.
+ */
+async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
+  const { clock } = context;
+  const { signal } = claimed.lock.lease;
+  const secure = (lease: RecordLease): Promise<boolean> =>
+    run(context, { signal }, (operation) => renewOrGrant(context, operation, lease)).then(
+      () => true,
+      () => false,
+    );
   for (;;) {
-    await context.clock.sleep(Math.min(lease.ttlSeconds * 1_000, DEFAULT_KEEP_MS) / 3, signal);
+    const sharedMs = Math.min(claimed.recordLease.sharedUntil - clock.now(), DEFAULT_KEEP_MS);
+    await clock.sleep(Math.max(sharedMs, REFUSED_PAUSE_MS), signal);
     if (signal.aborted) return;
-    // If the lease expires, the record gets a new one.
-    await context.client.leaseKeepAlive(lease.id, { signal }).catch(() => undefined);
+    const current = chooseRecordLease(context, keepMs);
+    if (await secure(current)) claimed.recordLease = current;
+    // If this fails too, `recordAsDone` tries again, and reports its error.
+    else await secure(claimed.recordLease);
   }
 }
 
@@ -277,8 +290,8 @@ async function recordAsDone(
         await renewOrGrant(context, operation, recordLease);
         return (await context.client.txn(txn, operation.repeatable)).succeeded;
       } catch (thrown) {
-        if (!hasReason(thrown, 'NO_SPACE') || operation.leftMs <= NO_SPACE_PAUSE_MS) throw thrown;
-        await context.clock.sleep(NO_SPACE_PAUSE_MS, operation.signal);
+        if (!hasReason(thrown, 'NO_SPACE') || operation.leftMs <= REFUSED_PAUSE_MS) throw thrown;
+        await context.clock.sleep(REFUSED_PAUSE_MS, operation.signal);
       }
     }
   };
