@@ -296,6 +296,21 @@ test('replicas that outlive a restore without a raised revision do not repeat ti
   assert.equal((await job.status()).failed.length, 12);
 });
 
+test('a job tells the revision after a restore from that of a busy cluster', async () => {
+  const outcomes = [
+    { revisionsPerSecond: 25_000, expected: [minutes(1, 12), []] },
+    { revisionsPerSecond: 100_000, expected: [[], ['COORDINATION_GAVE_UP']] },
+  ];
+  for (const { revisionsPerSecond, expected } of outcomes) {
+    const { clock, cluster, done, errors, start, outage } = replicas();
+    await outage(12 * MINUTE_MS);
+    cluster.revision += 12 * 60 * revisionsPerSecond;
+    start();
+    await clock.run(5_000);
+    assert.deepEqual([done, errors], expected);
+  }
+});
+
 test('a job that ticks every second has a constant number of keys and leases', async () => {
   // JOB_DAYS=30 runs it for a month.
   const seconds = Number(process.env['JOB_DAYS'] ?? 0) * 86_400 || 300;
