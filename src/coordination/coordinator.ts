@@ -470,8 +470,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Campaigns and runs `work` while it leads. After a loss, waits up to ten seconds until `work` has
-   * ended, ignores its result, and campaigns again.
+   * Campaigns and runs `work` while it leads. After a loss, waits up to ten seconds until `work`
+   * has ended, ignores its result, and campaigns again.
    *
    * Ends like `work` if that ends while it leads. When `options.signal` fires or the coordinator is
    * closed, it aborts `term.signal`, waits for `work`, resigns and resolves. Then it rejects only

@@ -49,6 +49,7 @@ class Ledger {
   readonly completed = new Set<number>();
   /** The replicas that their work has crashed. */
   readonly crashed: Replica[] = [];
+  readonly seenBugs = new Set<string>();
   hasBugs = true;
   /** Until the replicas notice a restore, the keys of the backup can give their work to others. */
   restoredAt = -Infinity;
@@ -69,8 +70,9 @@ class Ledger {
 
   async work(replica: Replica, what: string, { token }: Claim, body: () => Promise<void>) {
     const isAfterRestore = this.cluster.now < this.restoredAt + TTL_MS;
-    if (this.working.has(what) && !isAfterRestore)
+    if (this.working.has(what) && !isAfterRestore) {
       this.violations.push(`${what} runs twice at the same time`);
+    }
     if (token <= (this.#tokens.get(what) ?? 0)) this.violations.push(`${what} has an old token`);
     this.#tokens.set(what, token);
     this.working.set(what, replica);
@@ -131,9 +133,12 @@ class Replica {
     const counts = ledger.beginTick(tick);
     // Each of these ticks has its bug in all attempts.
     const bug = ledger.hasBugs ? BUGS[(tick / TICK_MS) % BUG_PERIOD] : undefined;
+    if (bug !== undefined) ledger.seenBugs.add(bug);
     if (bug === 'throws' || bug === 'crashes') counts.failures++;
-    if (bug === 'crashes') ledger.crashed.push(this);
-    if (bug === 'crashes') this.crash();
+    if (bug === 'crashes') {
+      ledger.crashed.push(this);
+      this.crash();
+    }
     if (bug === 'throws') throw new Error('a bug');
     if (bug !== undefined) return never();
     // All ticks have one name here, because only one may run at a time.
@@ -240,11 +245,7 @@ export async function playDeploys(seed: number, faults: number): Promise<void> {
     await cluster.advance(random.real(0, TTL_MS));
   }
 
-  // Each kind of bug has happened.
-  await cluster.until(
-    () => ledger.begun.size > 0 && Math.max(...ledger.begun.keys()) > 11 * TICK_MS,
-    PATIENT,
-  );
+  await cluster.until(() => ledger.seenBugs.size === Object.keys(BUGS).length, PATIENT);
   ledger.hasBugs = false;
   // Leases of the last fault end.
   await cluster.settle();

@@ -103,7 +103,7 @@ export interface TickStatus {
 
 /** The result of {@link Job.status}. Both lists begin with the oldest tick. */
 export interface JobStatus {
-  /** The ticks that run, wait for another attempt, or are due. At most 1000 of those that are due. */
+  /** The ticks that run, wait for another attempt, or are due. Up to 1000 that are due. */
   readonly pending: readonly TickStatus[];
   /** The latest 100 ticks that were given up. */
   readonly failed: readonly TickStatus[];
@@ -184,7 +184,7 @@ export class Job implements AsyncDisposable {
    * Makes a past tick pending again, with all its attempts: one that was given up, skipped or done.
    * Does not wait for the work, and has no effect on a tick that is pending.
    *
-   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` if the job has not reached the tick
+   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that is still ahead
    */
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);

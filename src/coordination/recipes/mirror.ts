@@ -339,8 +339,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content = after;
     this.#incoming = null;
     this.#revision = revision;
-    for (const [key, error] of after.unreadable)
+    for (const [key, error] of after.unreadable) {
       this.#callBack(() => this.#onUnreadable(error, key));
+    }
     this.#notify(events);
   }
 

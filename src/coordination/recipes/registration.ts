@@ -78,7 +78,7 @@ export class Registration<in T = string> implements AsyncDisposable {
    * a while.
    */
   readonly #ownLeases: Set<bigint>;
-  /** The revision of the latest own write. A restore brings older ones back with other lease IDs. */
+  /** The revision of the latest own write. A restore gives older ones other lease IDs. */
   #revision: number;
 
   /** @internal */

@@ -1,4 +1,3 @@
-import { createHash } from 'node:crypto';
 import { crc32 } from '../../lib/crc32.js';
 import { groupBy } from '../../lib/group-by.js';
 
@@ -9,8 +8,8 @@ import { groupBy } from '../../lib/group-by.js';
  * Replicas can have different lists, for example during a deploy. Items that the same replicas list
  * form a group, and each group is divided evenly among these replicas. The replicas have a fixed
  * order, and the first ones get the remainder. So no share grows when a replica comes, and none
- * shrinks when one goes: only the items that the new replica gets or the old one had move. The order
- * is random, and differs between assignments, so that their remainders go to different replicas.
+ * shrinks when one goes: only the items that the new replica gets or the old one had move. The
+ * order differs between assignments, so that their remainders go to different replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -68,8 +67,8 @@ export function shareOf(
   ownerOf: (item: string) => string | undefined,
 ): Share {
   // etcd numbers its leases in sequence.
-  const rank = ({ lease }: Replica) => createHash('sha256').update(lease).digest();
-  const ordered = [...replicas].sort((a, b) => Buffer.compare(rank(a), rank(b)));
+  const rank = ({ lease }: Replica) => crc32(Buffer.from(lease));
+  const ordered = [...replicas].sort((a, b) => rank(a) - rank(b));
   const listing = ({ checksum }: Item) => ordered.filter((one) => one.checksums.has(checksum));
   const groups = groupBy(items, ({ checksum }) =>
     replicas.map(({ checksums }) => (checksums.has(checksum) ? 1 : 0)).join(''),
