@@ -4,12 +4,12 @@ import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ScheduledBackups } from '../backup/schedule.js';
-import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberApi, MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
+import { ALARM_NAMES } from '../member/status/problems.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
@@ -61,8 +61,20 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   collectDefaultMetrics({ register: ofProcess, eventLoopMonitoringPrecision: LAG_TIMER_MS });
   return {
     contentType: ofProcess.contentType,
-    text: async () => (await memberMetrics(sources)) + withoutLagTimer(await ofProcess.metrics()),
+    async text() {
+      const ofMember = await memberMetrics(sources);
+      const text = withoutLagTimer(await ofProcess.metrics());
+      return ofMember + text + descriptorMetrics(text);
+    },
   };
+}
+
+/** etcd reports its file descriptors under a second pair of names. */
+function descriptorMetrics(ofProcess: string): string {
+  return (ofProcess.match(/^(# \w+ )?process_(open|max)_fds .*\n/gm) ?? [])
+    .join('')
+    .replaceAll('process_open_fds', 'os_fd_used')
+    .replaceAll('process_max_fds', 'os_fd_limit');
 }
 
 /** Node.js records the time between two runs of the timer, which includes its interval. */
@@ -73,7 +85,7 @@ function withoutLagTimer(text: string): string {
 }
 
 /** The metrics without those of the process. */
-async function memberMetrics(sources: MetricsSources): Promise<string> {
+export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
   const [status, meters] = [member.status(), member.meters()];
   // The next request shows the result. Requests that waited for it would all resume in one turn.
@@ -87,6 +99,11 @@ async function memberMetrics(sources: MetricsSources): Promise<string> {
   addPeers(out, peers, status.memberId, meters.members);
   addCalls(out, calls);
   addClients(out, sources);
+  out.gauge(
+    'raftkv_automatic_restore_timestamp_seconds',
+    'When the cluster has returned from a backup, during the alarm RESTORED; otherwise 0.',
+    (meters.automaticRestore?.timeMs ?? 0) / 1000,
+  );
   if (backups) addBackups(out, backups, status.clusterId);
   // Last, because after an `await` the memory for clients would include this request.
   addCertificates(out, await sources.certificates());
@@ -262,6 +279,14 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
     'Duration of removing compacted revisions.',
     meters.maintenance.compactions,
   );
+  out.histogram(
+    'etcd_debugging_mvcc_db_compaction_pause_duration_milliseconds',
+    'Duration of each step of a compaction, during which requests wait.',
+    meters.maintenance.compactionSteps,
+  );
+  // Zabbix reports an error for each of these two series that is missing.
+  out.gauge('etcd_debugging_mvcc_pending_events_total', 'Always 0: events are not queued.', 0);
+  out.counter('etcd_debugging_store_expires_total', 'Always 0: there is no v2 store.', 0);
   out.gauge('etcd_debugging_mvcc_watcher_total', 'Open watches.', watches.open);
   out.gauge(
     'etcd_debugging_mvcc_slow_watcher_total',
@@ -290,7 +315,7 @@ function addKeySpace(out: MetricsText, status: MemberStatus, meters: MemberMeter
 
 function addDisk(
   out: MetricsText,
-  { raft, kv }: DiskMeters,
+  { raft, kv, raftBytes }: DiskMeters,
   { disk, maintenance, isDamaged }: MemberMeters,
 ): void {
   out.histogram(
@@ -298,6 +323,7 @@ function addDisk(
     'Latency of synced writes to the Raft log.',
     raft,
   );
+  out.gauge('etcd_disk_wal_write_bytes_total', 'Bytes written to the Raft log.', raftBytes);
   out.histogram(
     'etcd_disk_backend_commit_duration_seconds',
     'Latency of synced writes to the key space.',
@@ -323,7 +349,7 @@ function addDisk(
   );
 }
 
-/** The limits of the key space, and the alarms that stop writes. */
+/** The limits of the key space, and the alarms of members. */
 function addLimits(out: MetricsText, { quotaBytes, memory, alarms }: MemberMeters): void {
   if (quotaBytes !== null) {
     out.gauge('etcd_server_quota_backend_bytes', 'Quota for the key space on disk.', quotaBytes);
@@ -337,7 +363,7 @@ function addLimits(out: MetricsText, { quotaBytes, memory, alarms }: MemberMeter
     'The active alarms of all members.',
     alarms.map(({ memberId, type }) => [
       {
-        alarm_type: type === AlarmType.noSpace ? 'NOSPACE' : 'CORRUPT',
+        alarm_type: ALARM_NAMES[type],
         server_id: formatId(memberId),
       },
       1,

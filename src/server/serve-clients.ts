@@ -8,11 +8,13 @@ import { type ClientServices, clientServices } from '../api/services.js';
 import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import type { JwtKeys } from '../config/auth-token.js';
+import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
+import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
 import { openClientListeners } from './listeners.js';
 import type { Running } from './start-member.js';
@@ -36,6 +38,10 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
   void caughtUp.then(() => compactForLateMembers(running));
+  const stopping = new AbortController();
+  resources.add(() => stopping.abort());
+  const ports = { clock: new SystemClock(), wallClock: Date.now, logger };
+  void caughtUp.then(() => expireRestoreAlarm(member.maintenance, ports, stopping.signal));
   const hasRoot = initialRoot(startup, member);
   const ready = caughtUp
     .then(() => hasRoot)
@@ -53,8 +59,10 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     budget,
   };
   await startup.waiting.closeProbes();
-  const { disconnectClients, ...urls } = await openClientListeners(config, parts, (close) =>
-    resources.add(close),
+  const { disconnectClients, metrics, ...urls } = await openClientListeners(
+    config,
+    parts,
+    (close) => resources.add(close),
   );
   resources.add(() => backups?.stop());
   // A cluster that returns from an earlier backup would have no users.
@@ -65,7 +73,7 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { services, ready, urls };
+  return { services, ready, metrics, urls };
 }
 
 /**
@@ -78,11 +86,23 @@ function compactForLateMembers({ member, peers }: Running): void {
   if (member.members().some(({ id }) => isLate(id))) member.compactLog();
 }
 
-/** Resolves at once without `--initial-root-password-file`. */
+/**
+ * Resolves when authentication is enabled, and at once without `--initial-root-password-file`. If
+ * the option cannot enable it, the member stops, and this never resolves.
+ */
 async function initialRoot({ rootPassword, config, logger }: Startup, member: Member) {
   if (rootPassword === null) return;
   const hashPassword = () => new Bcrypt().hash(rootPassword, config.passwordCost);
-  await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger });
+  if (await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger })) return;
+  member.leave(
+    new ConfigError(
+      '--initial-root-password-file is set, but authentication is disabled in data whose users ' +
+        'or roles were changed, so this member would serve everybody; start the members without ' +
+        'the option where no client can reach them, add the user root, and run ' +
+        '`raftkv auth enable`; see docs/how-to/users.md, "From the first start"',
+    ),
+  );
+  return new Promise<void>(() => undefined);
 }
 
 /** The services for clients. */

@@ -1,7 +1,7 @@
 import type { NewIdentity } from '../bootstrap/joining-member.js';
 import { StaticMember } from '../bootstrap/static-member.js';
 import { ConfigError } from '../config/errors.js';
-import { containerLimit, heapLimits, MIN_CONTAINER_BYTES } from '../config/heap.js';
+import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
@@ -66,6 +66,7 @@ export async function startMember(
     transport,
     peerClient: transport,
     logger,
+    requireMemory: requireHeapFor,
     onPeers: peers.setPeers,
     onMembershipChange: startup.onMembershipChange,
     onFailure: (error) => {
@@ -77,7 +78,7 @@ export async function startMember(
       if (config.forceNewCluster) await markFlagAsUsed(directory.disk);
       await replica?.checkOnlyVoter(loaded);
       signal?.throwIfAborted();
-      await peers.connect(loaded);
+      await peers.connect(loaded, replica?.unconfirmedPeers(loaded));
       if (!replica) checks = new StaticMember(loaded, peers.describe, clock);
       const { bootstrap } = config;
       if (!(bootstrap instanceof ConfigError)) await checks?.requireNoSecondCluster(bootstrap);

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
-import { type Claim, createCoordinator, type JobRun } from '../../src/client.js';
+import type { Claim, JobRun } from '../../src/client.js';
+import { createCoordinator } from '../../src/etcd.js';
 import { onAbort } from '../../src/lib/on-abort.js';
 import { type TestCluster, testCluster } from '../../src/testing/index.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';

@@ -324,7 +324,9 @@ export class FakeChannel implements Channel {
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
     let stopWatch = (): void => undefined;
+    let removeListener = (): void => undefined;
     const stop = (): void => {
+      removeListener();
       if (this.#streams.delete(finish)) stopWatch();
     };
     const finish = (error: ChannelError | null): void => {
@@ -333,7 +335,7 @@ export class FakeChannel implements Channel {
       listener.onEnd(error);
     };
     this.#streams.add(finish);
-    if (call.signal) onAbort(call.signal, () => finish(CANCELLED));
+    if (call.signal) removeListener = onAbort(call.signal, () => finish(CANCELLED));
     const reply = (response: Buffer): void => {
       if (this.#streams.has(finish)) listener.onMessage(response);
     };

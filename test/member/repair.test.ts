@@ -3,11 +3,17 @@ import { readFile, rm } from 'node:fs/promises';
 import { test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../src/kv/alarms.js';
-import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
+import {
+  AuthOperation,
+  CommandKind,
+  encodeAuthCommand,
+  encodeCommand,
+} from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
+import { planRepair } from '../../src/member/membership/lost-majority.js';
 import {
   markFlagAsUsed,
   repairIfDue,
@@ -17,9 +23,10 @@ import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { AuthRoleAddRequest, PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import {
+  MemberStatus,
   RestoreRequest,
   RestoreRequest_Step as Step,
 } from '../../src/rpc/generated/raftkv.status.js';
@@ -27,6 +34,7 @@ import { Member } from '../../src/rpc/generated/raftkv.store.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { readMemberMarker } from '../../src/storage/member-store.js';
 import { RecordingDisk, temporaryDirectory } from '../storage/fixtures.js';
+import { contextWith } from './context.js';
 
 const OLD = 0xccn;
 const NEW = 0xddn;
@@ -130,6 +138,49 @@ test('a repair applies the whole log, and begins a child timeline with one membe
     await assert.rejects(openMemberDisk(options(OLD), disk), { code: 'STORAGE_OTHER_MEMBER' });
     await repair(disk, 'command', 0xeen);
     assert.deepEqual((await stateOf(disk)).timeline, [0xeen, 0xeen, NEW, PARENT]);
+  });
+});
+
+test('a repair prefers the log with the later term to a longer one', async () => {
+  const members = [1n, 2n, 3n, 4n, 5n].map(record);
+  const refusalBeside = async (lastLogTerm: number, lastLogIndex: number) => {
+    const consensus = {
+      configuration: { voters: members.map(({ id }) => id), learners: [] },
+      log: { lastTerm: 5, lastIndex: 20 },
+      hasActiveLeader: () => false,
+    };
+    const kv = () => ({ members: () => members, member: () => undefined });
+    const status = MemberStatus.decode(MemberStatus.encode({ lastLogTerm, lastLogIndex }));
+    const plan = await planRepair(contextWith({ consensus, kv } as object), {
+      ownRepairs: 0,
+      announcedRepairs: new Map(),
+      ask: async (peer) => (peer === 2n ? status : undefined),
+    });
+    return plan.refusal;
+  };
+  assert.match(await refusalBeside(6, 10), /^2 has later data/);
+  assert.match(await refusalBeside(5, 21), /^2 has later data/);
+  assert.equal(await refusalBeside(4, 30), '');
+  assert.equal(await refusalBeside(5, 20), '');
+});
+
+test('a repair records the users that the member had applied, not those in its log', async () => {
+  await withMember(async (disk) => {
+    const before = await openMemberDisk(options(OLD), disk);
+    const { version } = before.keySpace.kv.auth;
+    const request = encodeAuthCommand(
+      AuthOperation.roleAdd,
+      AuthRoleAddRequest.encode({ name: 'r' }),
+    );
+    const entry = makeEntry(4, 5, encodeCommand(CommandKind.auth, 1, 4, request));
+    await before.raftStore.save({ entries: [entry] });
+    await before.close();
+    await repair(disk, 'command');
+    const after = await openMemberDisk(options(NEW), disk);
+    const { auth, timeline } = after.keySpace.kv;
+    await after.close();
+    assert.ok(auth.version > version);
+    assert.deepEqual(timeline.ancestorAuthVersions, [version]);
   });
 });
 

@@ -1,3 +1,4 @@
+import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
 import type { Answer } from '../../client/types.js';
@@ -9,6 +10,7 @@ import { voterCountProblem } from '../../lib/voters.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,
+  type AlarmResponse,
   AlarmType,
   ClusterService,
   KVService,
@@ -197,7 +199,14 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
   const { members } = await withClient(call.globals, (client) =>
     client.call(ClusterService.MemberList, {}),
   );
-  return members.flatMap(({ clientURLs }) => clientURLs);
+  const endpoints = members.flatMap(({ clientURLs }) => clientURLs);
+  if (endpoints.length === 0) {
+    throw commandError('no member has a client URL; omit --cluster, or use `raftkv status`');
+  }
+  for (const { name, clientURLs } of members) {
+    if (name !== '' && clientURLs.length === 0) note(`Skipping ${name}, which has no client URL`);
+  }
+  return endpoints;
 }
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
@@ -393,15 +402,27 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
   );
 }
 
+/** Includes the alarms that only raftkv has, which a request for all alarms omits. */
+async function listAlarms(client: Client): Promise<AlarmResponse> {
+  const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });
+  const usual = await list(AlarmType.NONE);
+  const others = await Promise.all([AlarmType.RESTORED, AlarmType.DIVERGED].map(list));
+  return { ...usual, alarms: [usual, ...others].flatMap(({ alarms }) => alarms) };
+}
+
 const maintenanceCommands: readonly Command[] = [
-  request({
+  defineCommand({
     usage: 'alarm list',
     description:
       'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
-      'the data of a member differs from the other members.',
+      'the data of a member differs from the other members. ' +
+      'RESTORED: the cluster has lost its data, and has returned from a backup. ' +
+      'DIVERGED: a member has acknowledged writes that the cluster has lost.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
-    method: MaintenanceService.Alarm,
-    simple: ({ alarms }) => alarmLines(alarms),
+    async run({ globals }) {
+      const response = await withClient(globals, listAlarms);
+      await writeResponse(globals, MaintenanceService.Alarm, response, alarmLines(response.alarms));
+    },
   }),
   defineCommand({
     usage: 'alarm disarm',
@@ -411,7 +432,7 @@ const maintenanceCommands: readonly Command[] = [
     run: ({ globals }) =>
       withClient(globals, async (client) => {
         const alarms: AlarmMember[] = [];
-        for (const alarm of (await client.call(MaintenanceService.Alarm, {})).alarms) {
+        for (const alarm of (await listAlarms(client)).alarms) {
           const disarmed = await client.call(MaintenanceService.Alarm, {
             ...alarm,
             action: AlarmAction.DEACTIVATE,
@@ -487,9 +508,10 @@ const maintenanceCommands: readonly Command[] = [
           if (hasMoved) return;
         }
         const given = globals.endpoints.join(' ');
-        throw badArguments(
-          `no leader endpoint given at [${given}]; list all members in --endpoints`,
-        );
+        const advice = globals.embeddedDir
+          ? 'run the command on the machine of the leader'
+          : 'list all members in --endpoints';
+        throw badArguments(`no leader endpoint given at [${given}]; ${advice}`);
       },
     }),
   ),

@@ -4,9 +4,11 @@ import { call, stream } from '../data/api.js';
 import { toUint8Array } from '../data/bytes.js';
 import {
   type Alarm,
+  automaticRestore,
   backups,
   cluster,
   composition,
+  dataLossAlarms,
   hasMajority,
   hexId,
   leader,
@@ -45,7 +47,7 @@ export function OverviewPage() {
         <h1>{state.title}</h1>
         <p>{state.text}</p>
       </section>
-      {known.alarms.map((alarm) => (
+      {[...known.alarms, ...dataLossAlarms.value].map((alarm) => (
         <AlarmNotice
           key={`${alarm.type} ${alarm.memberId}`}
           alarm={alarm}
@@ -106,6 +108,10 @@ const REMEDIES: Readonly<Record<string, string>> = {
     'the alarm then ends by itself.',
   CORRUPT:
     'The data of this member differ from the others. Replace the member, then disarm the alarm.',
+  RESTORED: 'Check the keys and users, then disarm the alarm. It ends by itself after a day.',
+  DIVERGED:
+    'This member has acknowledged writes that the cluster has lost. ' +
+    'See "Logs that have diverged" in the runbooks.',
 };
 
 function AlarmNotice({
@@ -120,6 +126,7 @@ function AlarmNotice({
       <h2>
         Alarm {alarm.type} {alarm.memberId !== '0' && `of ${nameOf(alarm.memberId)}`}
       </h2>
+      {alarm.type === 'RESTORED' && <p>{automaticRestore.value}</p>}
       <p>{hasMajority.value ? REMEDIES[alarm.type] : 'Restore the majority first.'}</p>
       {!isReadOnly && hasMajority.value && <button onClick={onDisarm}>Disarm</button>}
     </section>

@@ -1,3 +1,4 @@
+import { AlarmType } from '../../kv/alarms.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
 import { memberIdsOf } from '../../raft/messages.js';
@@ -153,6 +154,10 @@ export class StatusReporter {
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),
       restoreId: kv().restoreId ?? 0n,
+      automaticRestore: kv().alarms.automaticRestore,
+      divergedIds: kv()
+        .alarms.list(AlarmType.diverged)
+        .map(({ memberId }) => memberId),
       voters: consensus.configuration.voters,
       outgoingVoters: consensus.configuration.outgoingVoters ?? [],
       health: undefined,

@@ -1,3 +1,4 @@
+import { AlarmType } from '../../kv/alarms.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
 import type { Applier } from '../apply/applier.js';
@@ -16,10 +17,13 @@ export class MaintenanceMeters {
   readonly defragmentations = new Histogram(exponentialBounds(0.1, 2, 13));
   /** From the first step of a compaction to the last. Milliseconds from 100 on. */
   readonly compactions = new Histogram(exponentialBounds(100, 2, 14));
+  /** Milliseconds from 1 on. */
+  readonly compactionSteps = new Histogram(exponentialBounds(1, 2, 13));
   #compactionBegunAt: number | null = null;
 
   /** Observes one step of a compaction. `isOver`: it was the last one. */
   onCompactionStep(begunAt: number, endedAt: number, isOver: boolean): void {
+    this.compactionSteps.observe(endedAt - begunAt);
     this.#compactionBegunAt ??= begunAt;
     if (!isOver) return;
     this.compactions.observe(endedAt - this.#compactionBegunAt);
@@ -79,7 +83,8 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     disk: maintenance.disk,
     /** Of keys and leases. */
     memory: maintenance.memory,
-    alarms: maintenance.alarms(),
+    alarms: [...maintenance.alarms(), ...maintenance.alarms(AlarmType.diverged)],
+    automaticRestore: maintenance.automaticRestore,
     maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,
     isLearner: membership.isLearner,

@@ -1,3 +1,4 @@
+import { MessageChannel } from 'node:worker_threads';
 import { asError } from '../../lib/errors.js';
 import type { SeededRandom } from './random.js';
 
@@ -42,6 +43,36 @@ const MAX_CALLS_PER_EVENT = 200_000;
  * receive signals.
  */
 const EVENTS_PER_TURN = 128;
+
+/** Jest and Vitest use @sinonjs/fake-timers, which marks the functions that it has replaced. */
+function isNextTickFake(): boolean {
+  const { nextTick } = process as { nextTick: object };
+  return 'clock' in nextTick;
+}
+
+/** Does what setImmediate does, with messages, because fake timers do not hold those back. */
+class TurnChannel {
+  readonly #channel = new MessageChannel();
+  #task: () => void = () => {};
+
+  constructor() {
+    const { port1, port2 } = this.#channel;
+    // The message returns to its sender, because Deno delivers the messages of one port without
+    // running continuations between them.
+    port2.on('message', () => port2.postMessage(null));
+    port1.on('message', () => this.#task());
+  }
+
+  /** Only one task can wait at a time. */
+  inNextTurn(task: () => void): void {
+    this.#task = task;
+    this.#channel.port1.postMessage(null);
+  }
+
+  close(): void {
+    this.#channel.port1.close();
+  }
+}
 
 export interface SchedulerOptions {
   readonly random: SeededRandom;
@@ -142,32 +173,31 @@ export class Scheduler {
   run(limitMs: number, done: () => boolean = () => false): Promise<'done' | 'limit' | 'idle'> {
     if (this.#running) throw new Error('the scheduler is running already');
     this.#running = true;
+    const turns = new TurnChannel();
     return new Promise<'done' | 'limit' | 'idle'>((resolve, reject) => {
       let last: SimEvent | null = null;
-      let turn = 0;
-      const finish = (outcome: 'done' | 'limit' | 'idle'): void => {
-        this.#running = false;
-        resolve(outcome);
-      };
+      let events = 0;
       const step = (): void => {
         try {
           if (last) this.afterEvent(last.machine);
           if (this.#failure) throw this.#failure;
-          if (done()) return finish('done');
+          if (done()) return resolve('done');
           last = this.#next(limitMs);
-          if (last === null) return finish(this.#heap.size === 0 ? 'idle' : 'limit');
+          if (last === null) return resolve(this.#heap.size === 0 ? 'idle' : 'limit');
           this.#happen(last);
         } catch (error) {
-          this.#running = false;
           reject(asError(error));
           return;
         }
         // A nextTick callback that a microtask queues runs after all other microtasks, so after all
-        // continuations.
-        if (++turn % EVENTS_PER_TURN === 0) setImmediate(step);
-        else queueMicrotask(() => process.nextTick(step));
+        // continuations. A turn of the event loop does too, but takes longer.
+        if (++events % EVENTS_PER_TURN === 0 || isNextTickFake()) turns.inNextTurn(step);
+        else void Promise.resolve().then(() => process.nextTick(step));
       };
-      setImmediate(step);
+      turns.inNextTurn(step);
+    }).finally(() => {
+      this.#running = false;
+      turns.close();
     });
   }
 
