@@ -14,7 +14,7 @@ import {
 import { BootClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
-import { LOGGER, toLogger } from '../lib/logger.js';
+import { LOGGER, type Logger, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, optionsCheck, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
@@ -86,6 +86,7 @@ const TAKEOVER_TIMEOUT_MS = 60_000;
 export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDisposable {
   readonly #link: MemberLink;
   readonly #stopTimeoutMs: number;
+  readonly #applicationLogger: Logger | undefined;
   readonly #clock = new BootClock();
   /** Aborted, with the reason, when the member has failed or the node is closed. */
   readonly #stopped: AbortController;
@@ -95,8 +96,14 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   #closing: Promise<void> | null = null;
 
   /** @internal */
-  constructor(link: MemberLink, shutdownGraceMs: number, stopped: AbortController) {
+  constructor(
+    link: MemberLink,
+    shutdownGraceMs: number,
+    stopped: AbortController,
+    logger: Logger | undefined,
+  ) {
     super();
+    this.#applicationLogger = logger;
     this.#link = link;
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
@@ -169,6 +176,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const [channel, client] = this.#connect(user, {});
     const coordinator = createCoordinator({
       ...rest,
+      logger: rest.logger ?? this.#applicationLogger,
       client,
       clock: this.#clock,
       ownsClient: true,
@@ -379,7 +387,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const plan = { options: { ...given, ...storage }, isTemporary };
   const node = await shareNode(plan.options, signal, async (stopped) => {
     const link = await MemberLink.open(plan, logger, signal);
-    return new EmbeddedNode(link, config.shutdownGraceMs, stopped);
+    return new EmbeddedNode(link, config.shutdownGraceMs, stopped, options.logger && logger);
   });
   const onError = (thrown: unknown): void =>
     logger.error({ err: asError(thrown) }, 'failed to close the node');
