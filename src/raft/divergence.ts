@@ -18,7 +18,7 @@ import type { Raft } from './raft.js';
  */
 
 /** A member that rejects a leader stops after this many election timeouts without another one. */
-export const DIVERGED_TIMEOUTS = 5;
+const DIVERGED_TIMEOUTS = 5;
 
 /**
  * Compares the log of a leader or candidate with the log of this member, including their compacted
