@@ -131,12 +131,13 @@ test('an old backup under a name with a later revision counts as damaged', async
 });
 
 test('a listed name never leads out of the prefix or of the temporary folder', async (t) => {
-  const { objects } = await fakeBucket(t);
+  const { objects, faults } = await fakeBucket(t);
   const victim = join(await temporaryDirectory(t), 'application.db');
   writeFileSync(victim, 'precious');
   objects.set(`p/../${relative(tmpdir(), victim)}`, BACKUP);
+  faults.push((response) => response.end(BACKUP));
   const { stderr } = await command(['snapshot', 'status', `${BUCKET}p/`]);
-  assert.equal(readFileSync(victim, 'utf8'), 'precious');
+  assert.ok(readFileSync(victim, 'utf8') === 'precious', 'the file was overwritten');
   assert.match(stderr, /has no backup/);
   objects.set('p/..\\on-windows.db', BACKUP);
   assert.equal((await command(['snapshot', 'list', `${BUCKET}p/`])).stdout, '');
