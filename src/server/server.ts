@@ -21,7 +21,7 @@ import {
   API,
   openData,
   readSecrets,
-  replaceIfDamaged,
+  replaceIfUnusable,
   Resources,
   type ServerHooks,
   type Startup,
@@ -47,6 +47,8 @@ export interface Server {
    * Never resolves after `stop`.
    */
   readonly ready: Promise<void>;
+  /** The metrics of the member without those of the process, in the text format of Prometheus. */
+  readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
   readonly reaches: (peer: MemberId) => boolean;
   /** Reopens the audit log, after it was rotated. */
@@ -98,6 +100,7 @@ export async function startServer(
     get ready() {
       return life.current.ready;
     },
+    metrics: () => life.current.metrics(),
     reaches: (peer) => life.current.reaches(peer),
     reopenFiles: () => life.current.reopenFiles(),
     stop: () => life.stop(),
@@ -149,11 +152,12 @@ async function start(given: Startup): Promise<Server> {
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   await requireFreePorts(given.config, signal);
   const startup = await withReplica(given);
-  const onDamage = (thrown: unknown) => replaceIfDamaged(thrown, startup);
-  const data = await openData(startup).catch(onDamage);
-  const running = await startMember(startup, data).catch(onDamage);
+  const onFailure = (thrown: unknown) => replaceIfUnusable(thrown, startup);
+  if (startup.refusal) await onFailure(startup.refusal);
+  const data = await openData(startup).catch(onFailure);
+  const running = await startMember(startup, data).catch(onFailure);
   const { member, peers, peerUrls } = running;
-  const { services, ready, urls } = await serveClients(startup, data, running);
+  const { services, ready, metrics, urls } = await serveClients(startup, data, running);
   resources.add(() => member.handOver());
   resources.add(() => services.health.setServing(false));
   signal?.throwIfAborted();
@@ -166,6 +170,7 @@ async function start(given: Startup): Promise<Server> {
     ...urls,
     peerUrls,
     ready,
+    metrics,
     reaches: (peer) => peers.meters.of(peer).isActive,
     reopenFiles: () => data.audit?.reopen(),
     stop: () => (stopping ??= resources.close()),

@@ -199,7 +199,14 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
   const { members } = await withClient(call.globals, (client) =>
     client.call(ClusterService.MemberList, {}),
   );
-  return members.flatMap(({ clientURLs }) => clientURLs);
+  const endpoints = members.flatMap(({ clientURLs }) => clientURLs);
+  if (endpoints.length === 0) {
+    throw commandError('no member has a client URL; omit --cluster, or use `raftkv status`');
+  }
+  for (const { name, clientURLs } of members) {
+    if (name !== '' && clientURLs.length === 0) note(`Skipping ${name}, which has no client URL`);
+  }
+  return endpoints;
 }
 
 /** Asks all endpoints, and reports those that fail. Returns the exit code. */
@@ -395,11 +402,12 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
   );
 }
 
-/** Includes RESTORED, which a request for all alarms omits. */
+/** Includes the alarms that only raftkv has, which a request for all alarms omits. */
 async function listAlarms(client: Client): Promise<AlarmResponse> {
-  const usual = await client.call(MaintenanceService.Alarm, {});
-  const restored = await client.call(MaintenanceService.Alarm, { alarm: AlarmType.RESTORED });
-  return { ...usual, alarms: [...usual.alarms, ...restored.alarms] };
+  const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });
+  const usual = await list(AlarmType.NONE);
+  const others = await Promise.all([AlarmType.RESTORED, AlarmType.DIVERGED].map(list));
+  return { ...usual, alarms: [usual, ...others].flatMap(({ alarms }) => alarms) };
 }
 
 const maintenanceCommands: readonly Command[] = [
@@ -408,7 +416,8 @@ const maintenanceCommands: readonly Command[] = [
     description:
       'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
       'the data of a member differs from the other members. ' +
-      'RESTORED: the cluster has lost its data, and has returned from a backup.',
+      'RESTORED: the cluster has lost its data, and has returned from a backup. ' +
+      'DIVERGED: a member has acknowledged writes that the cluster has lost.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     async run({ globals }) {
       const response = await withClient(globals, listAlarms);
@@ -499,9 +508,10 @@ const maintenanceCommands: readonly Command[] = [
           if (hasMoved) return;
         }
         const given = globals.endpoints.join(' ');
-        throw badArguments(
-          `no leader endpoint given at [${given}]; list all members in --endpoints`,
-        );
+        const advice = globals.embeddedDir
+          ? 'run the command on the machine of the leader'
+          : 'list all members in --endpoints';
+        throw badArguments(`no leader endpoint given at [${given}]; ${advice}`);
       },
     }),
   ),
