@@ -89,6 +89,7 @@ spec:
   securityContext:
     seccompProfile:
       type: RuntimeDefault
+  shareProcessNamespace: true
   volumes:
     - hostPath:
         path: /etc/kubernetes/pki/etcd

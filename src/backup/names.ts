@@ -9,9 +9,12 @@ import type { EtcdBackup } from './format/reader.js';
 /** How many other timelines a name can have. A file name has at most 255 bytes. */
 const MAX_NAMED_TIMELINES = 4;
 
+/** Takes the place of the member in the names that `snapshot save` gives. */
+export const SAVED_BY_HAND = 'snapshot';
+
 /** What the name of a backup says, unless an operator has chosen another one. */
 export interface BackupName {
-  /** The member that wrote it, or the command, such as `snapshot`. */
+  /** The member that wrote it, or `SAVED_BY_HAND`. */
   readonly member: string;
   /** Its start in milliseconds since 1970. The name has whole seconds. */
   readonly time: number;
@@ -46,12 +49,19 @@ export function formatBackupName(name: BackupName): string {
   ].join('-');
 }
 
-/** The name for a backup that a command saves. One of etcd or 0.2.0 does not say its timeline. */
-export function nameForBackup(backup: EtcdBackup, label: string, time: number): string {
+/** The name that `snapshot save` gives. A backup of etcd or 0.2.0 does not say its timeline. */
+export function nameForBackup(time: number, backup: EtcdBackup): string {
   const origin = backup.origin();
-  if (origin === undefined) return `${label}-${stampOf(time)}.db`;
-  return formatBackupName({ ...origin, member: label, time, revision: backup.revision });
+  if (origin === undefined) return `${SAVED_BY_HAND}-${stampOf(time)}.db`;
+  return formatBackupName({ ...origin, member: SAVED_BY_HAND, time, revision: backup.revision });
 }
+
+/** The name for the state that `snapshot restore` replaces. It is restored only by its name. */
+export function nameForSafetyBackup(time: number): string {
+  return `before-restore-${stampOf(time)}.db`;
+}
+
+const SAFETY_BACKUP = /^before-restore-\d{8}T\d{6}Z\.db/;
 
 /** Such as `20261128T101500Z`. */
 function stampOf(time: number): string {
@@ -64,7 +74,7 @@ const NAME = new RegExp(
     String.raw`(?:-e(\d{1,16}))?-r(\d{1,16})\.db(?:\.age)?$`,
 );
 
-/** @param location a name, path or URL. Returns null unless it is that of a scheduled backup */
+/** @param location a name, path or URL. Returns null unless it has the standard format */
 export function parseBackupName(location: string): BackupName | null {
   const match = NAME.exec(fileNameOf(location));
   if (match === null) return null;
@@ -88,7 +98,7 @@ export function fileNameOf(location: string): string {
   return location.split(/[/\\]/).at(-1) ?? '';
 }
 
-/** The scheduled backups among the files, with what their names say. */
+/** The backups with standard names, scheduled or saved by hand, and what the names say. */
 export function scheduledAmong<T extends { readonly name: string }>(files: readonly T[]) {
   return files.flatMap((file): (T & BackupName)[] => {
     const parsed = parseBackupName(file.name);
@@ -99,17 +109,19 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 /**
  * The backups of one store that a restore must consider. A name that an operator has chosen does
  * not say how new the data are. Such a file drops out if the newest backup was stored after it.
- * Otherwise a restore waits for a choice.
+ * Otherwise a restore waits for a choice. Safety backups never count, because they have the data
+ * that an operator has discarded, possibly in another cluster.
  */
 export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(
   files: readonly T[],
 ): T[] {
   const newest = lastBackups(scheduledAmong(files));
   const newestTime = Math.max(...newest.map(({ modifiedTime }) => modifiedTime));
-  return files.filter(
-    ({ name, modifiedTime }) =>
-      isBackupName(name) && (parseBackupName(name) !== null || modifiedTime >= newestTime),
-  );
+  return files
+    .filter(({ name }) => isBackupName(name) && !SAFETY_BACKUP.test(name))
+    .filter(
+      ({ name, modifiedTime }) => parseBackupName(name) !== null || modifiedTime >= newestTime,
+    );
 }
 
 /** Orders the backups of one timeline, the oldest data first. Only 0.2.0 needs the time. */

@@ -12,6 +12,7 @@ import {
   lastBackups,
   obsoleteBackups,
   parseBackupName,
+  SAVED_BY_HAND,
   scheduledAmong,
   timelinesBefore,
 } from './names.js';
@@ -201,18 +202,16 @@ export class ScheduledBackups {
     const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
     const stored = scheduledAmong(files);
     const at = this.ports.clock.now();
-    // With a key, a restore does not take the backups from before the encryption.
+    // A backup that was saved by hand may have old data, so it does not replace a scheduled one.
     const timed = stored
-      .filter(
-        ({ timelineId, name }) => timelineId === this.#timelineId && name.endsWith(store.suffix),
-      )
+      .filter((backup) => this.#isRestorable(backup, store) && backup.member !== SAVED_BY_HAND)
       .map((backup) => ({ ...backup, begunAt: this.#startOf(backup, at) }));
     this.#listed = { at, begunAt: new Map(timed.map(({ name, begunAt }) => [name, begunAt])) };
     // Not every store lists a new file at once.
     const [latest] = [...timed, ...(this.#written ? [this.#written] : [])]
       .filter(({ begunAt, timelineId }) => begunAt > -Infinity && timelineId === this.#timelineId)
       .sort((a, b) => b.begunAt - a.begunAt || (a.member < b.member ? 1 : -1));
-    this.#recordLatest(latest, stored);
+    this.#recordLatest(latest, store, stored);
     const others = candidatesAmong(files).filter(({ name }) => parseBackupName(name) === null);
     if (latest) this.#rivals = [...this.#rivals, ...others.map(({ name }) => name)];
     return stored;
@@ -229,15 +228,24 @@ export class ScheduledBackups {
     return this.#listed.begunAt.get(name) ?? Math.max(claimed, this.#listed.at);
   }
 
-  #recordLatest(latest: TimedBackup | undefined, stored: readonly ScheduledBackup[]): void {
+  /** Whether it has this timeline. With a key, a restore also requires it to be encrypted. */
+  #isRestorable({ timelineId, name }: ScheduledBackup, store: BackupStore): boolean {
+    return timelineId === this.#timelineId && name.endsWith(store.suffix);
+  }
+
+  #recordLatest(
+    latest: TimedBackup | undefined,
+    store: BackupStore,
+    stored: readonly ScheduledBackup[],
+  ): void {
     const { clock, wallClock } = this.ports;
     if (this.#latest && !latest) this.#startedAt = clock.now();
     this.#latest = latest;
     this.counts.latestTime = latest ? Math.round(wallClock() - clock.now() + latest.begunAt) : null;
     this.counts.latestBytes = latest?.sizeBytes ?? 0;
     const highest = Math.max(latest?.revision ?? 0, this.member.revision);
-    const isOwn = ({ timelineId, revision }: ScheduledBackup) =>
-      timelineId === this.#timelineId && revision <= highest;
+    const isOwn = (backup: ScheduledBackup) =>
+      this.#isRestorable(backup, store) && backup.revision <= highest;
     const last = latest ? lastBackups([...stored, latest]) : [];
     this.#rivals = last.filter((backup) => !isOwn(backup)).map(({ name }) => name);
   }
@@ -272,7 +280,7 @@ export class ScheduledBackups {
       this.#written = { ...named, name, sizeBytes, begunAt };
       this.#isWrittenWithoutAuth = isWithoutAuth;
       this.#unverified.clear();
-      this.#recordLatest(this.#written, stored);
+      this.#recordLatest(this.#written, store, stored);
       this.counts.completed++;
       const durationMs = Math.round(clock.now() - begunAt);
       logger.info(

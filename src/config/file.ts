@@ -15,7 +15,8 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 
 /**
  * etcd ignores unknown keys, and uses the last of several equal ones. raftkv does so with a
- * warning, except for keys with these words: a mistake there could expose or lose data.
+ * warning, except for misspelled options, and for keys with these words, where a mistake could
+ * expose or lose data.
  */
 const SAFETY_WORDS = new RegExp(
   [
@@ -51,8 +52,9 @@ export function readConfigFile(path: string): GatheredOptions {
   for (const { flag, value, place, key } of readEntries(path)) {
     if (value !== '' && isBooleanFlag(flag) === undefined) {
       const advice = didYouMean(flag, optionFlags);
+      if (advice !== '') throw new ConfigError(`${place}: unknown key${advice}`);
       const innerKeys = typeof value === 'object' ? JSON.stringify(value) : '';
-      warnUnlessUnsafe(`${place}: unknown key${advice}`, key + advice + innerKeys);
+      warnUnlessUnsafe(`${place}: unknown key`, key + innerKeys);
       continue;
     }
     const text = asText(flag, value, place);

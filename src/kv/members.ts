@@ -114,6 +114,15 @@ export function changeText(change: MemberChange): string {
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
 
+/** The timeline that backups name, and then its past, the parent first. Each appears once. */
+export function timelineChain(
+  timeline: Pick<TimelineRecord, 'restores' | 'id' | 'ancestors' | 'restoredFrom'>,
+  clusterId: bigint,
+): bigint[] {
+  const { restores, id, ancestors, restoredFrom } = timeline;
+  return [...new Set([...restores, id || clusterId, ...ancestors, ...restoredFrom])];
+}
+
 /** The replicated part of Timeline in src/raft/timeline.ts. */
 export interface TimelineRecord {
   readonly id: bigint;

@@ -40,6 +40,8 @@ interface PooledResolver {
   readonly resolver: dns.Resolver;
   /** The name servers of the system, in their order. */
   readonly servers: readonly string[];
+  /** It is reserved for link-local servers, and always has the whole list of the system. */
+  readonly keepsServers: boolean;
   readonly createdAt: number;
 }
 
@@ -219,10 +221,10 @@ async function askServer<T>(
   cancel: AbortSignal,
 ): Promise<T[]> {
   cancel.throwIfAborted();
-  const pooled = takeResolver();
-  const { resolver, servers } = pooled;
   // `setServers` cannot express the interface that a link-local address needs.
-  if (!servers.some((address) => address.startsWith('fe80:'))) {
+  const pooled = takeResolver(server.startsWith('fe80:'));
+  const { resolver } = pooled;
+  if (!pooled.keepsServers) {
     // The resolver must forget the server, or it would shorten its timeout after quick answers.
     resolver.setServers([]);
     resolver.setServers([server]);
@@ -244,13 +246,14 @@ async function askServer<T>(
   }
 }
 
-function takeResolver(): PooledResolver {
+function takeResolver(keepsServers = false): PooledResolver {
   const now = performance.now();
   idleResolvers = idleResolvers.filter(({ createdAt }) => now - createdAt < RESOLVER_LIFE_MS);
-  const idle = idleResolvers.pop();
+  const position = idleResolvers.findLastIndex((one) => one.keepsServers === keepsServers);
+  const [idle] = position < 0 ? [] : idleResolvers.splice(position, 1);
   if (idle !== undefined) return idle;
   const resolver = new dns.Resolver(QUERY_OPTIONS);
-  return { resolver, servers: resolver.getServers(), createdAt: now };
+  return { resolver, servers: resolver.getServers(), keepsServers, createdAt: now };
 }
 
 function dnsError(message: string, code: string): Error {

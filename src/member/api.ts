@@ -397,7 +397,7 @@ export interface MaintenanceApi {
   /**
    * Active alarms, as this member has applied them.
    *
-   * @param type an AlarmType; 0 or absent: all types except `restored`
+   * @param type an AlarmType; 0 or absent: all types except `restored` and `diverged`
    */
   alarms(type?: number): readonly Alarm[];
   /** Present during the alarm RESTORED. */

@@ -2,7 +2,7 @@ import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
-import type { MemberRecord } from '../kv/members.js';
+import { type MemberRecord, timelineChain } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
@@ -213,8 +213,7 @@ export class Member implements MemberApi {
 
   /** The timelines that this one was made from or has replaced, its parent first. */
   get pastTimelines(): bigint[] {
-    const { restores, id, ancestors, restoredFrom } = this.#keySpace.kv.timeline;
-    return [...restores, id, ...ancestors, ...restoredFrom].slice(1);
+    return timelineChain(this.#keySpace.kv.timeline, this.clusterId).slice(1);
   }
 
   /** See StateRecord in proto/store.proto. */

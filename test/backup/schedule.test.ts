@@ -35,6 +35,7 @@ class Members {
       isBroken = false,
       isUnreadable = false,
       hangs = false,
+      suffix = '',
     } = {},
   ) {
     const isLeader = () => this.leader === name;
@@ -70,7 +71,7 @@ class Members {
     };
     const elapsedMs = () => this.clock.now() - this.#startMs;
     const store: BackupStore = {
-      suffix: '',
+      suffix,
       locationOf: (file) => file,
       list: async () => [...files].map((file) => ({ name: file, modifiedTime: 0, sizeBytes: 1 })),
       write: async (file) => {
@@ -160,6 +161,29 @@ test('a restart does not hide that the last good backup is too old', async (t) =
   await members.pass(5);
   assert.deepEqual([isFailingAtFirst, isFailingLater], [false, true]);
   assert.equal(a.status(null).isFailing, false);
+});
+
+test('a backup that is saved by hand does not postpone the schedule', async (t) => {
+  const members = new Members(t);
+  members.revision = 5;
+  const a = members.start('a');
+  await members.pass(8);
+  members.shared.add(nameOf(8, 1).replace('old', 'snapshot'));
+  await members.pass(1.5);
+  assert.equal(a.status(null).ageSeconds, 570);
+  await members.pass(1);
+  assert.deepEqual(members.written, ['a@0', 'a@10']);
+});
+
+test('with a key, the status warns while the newest backup is not encrypted', async (t) => {
+  const members = new Members(t);
+  const a = members.start('a', { suffix: '.age' });
+  await members.pass(2);
+  members.shared.add(nameOf(2, 1));
+  await members.pass(2);
+  assert.match(a.status(null).warning, /compete with old-\S+\.db;/);
+  await members.pass(7);
+  assert.equal(a.status(null).warning, '');
 });
 
 test('a follower steps in for a leader that cannot write', async (t) => {

@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { copyFileSync, mkdirSync, readdirSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { get, type IncomingMessage } from 'node:http';
-import { join } from 'node:path';
+import { basename, join } from 'node:path';
 import { text } from 'node:stream/consumers';
 import { test, type TestContext } from 'node:test';
 import { generateIdentity } from 'age-encryption';
@@ -207,6 +207,56 @@ test('an old backup does not pass for one with a later index, or of a later time
     const { stderr } = await member.run('snapshot', 'status', forged);
     assert.match(stderr, /does not match its content/);
   }
+});
+
+test('a name does not supersede a timeline that its content does not follow', async (t) => {
+  const [member, other] = [await machine(t), await machine(t)];
+  await Promise.all([member.start(), other.start()]);
+  const [own, foreign] = [await member.save('own'), await other.save('foreign')];
+  const forged = basename(foreign).replace(/-e\d+-r/, `-a${/-h(\w+)-e/.exec(own)?.[1]}$&`);
+  await member.lose();
+  copyFileSync(foreign, join(member.folder, forged));
+  const verify = (location: string) => member.run('snapshot', 'status', location);
+  assert.match((await verify(member.folder)).stderr, /claims to follow/);
+  assert.match(await member.startWaiting(), /claims to follow/);
+  assert.equal((await verify(join(member.folder, forged))).code, 0);
+  await member.start(`--restore-from=${own}`);
+  assert.equal(await member.keys(), 'own');
+});
+
+test('a second restore from a folder does not undo the first', async (t) => {
+  const member = await machine(t);
+  const source = await temporaryDirectory(t);
+  await member.start();
+  await member.run('put', 'good', '1');
+  await member.run('snapshot', 'save', source);
+  const [saved = ''] = readdirSync(source);
+  await member.run('del', 'good');
+  for (const attempt of ['first', 'second']) {
+    const { code, stderr } = await member.run('snapshot', 'restore', source, '--yes');
+    assert.equal(code, 0, stderr);
+    assert.equal(await member.keys(), 'good', attempt);
+  }
+  rmSync(join(source, saved));
+  await member.lose();
+  for (const name of readdirSync(member.folder)) rmSync(join(member.folder, name));
+  for (const name of readdirSync(source))
+    copyFileSync(join(source, name), join(member.folder, name));
+  assert.match(await member.startWaiting(), /before-restore-\w+\.db .*no other backup/);
+});
+
+test('a cluster that encrypts its backups is not saved into a folder without the key', async (t) => {
+  const member = await machine(t);
+  const elsewhere = await temporaryDirectory(t);
+  const keyFile = join(elsewhere, 'key');
+  writeFileSync(keyFile, await generateIdentity());
+  const flags = ['--backup-interval=1h', `--backup-key-file=${keyFile}`];
+  await member.start(...flags);
+  await until('it is written', () => member.logged('wrote backup') !== undefined);
+  await member.run('put', 'later', '1');
+  const refused = await member.run('snapshot', 'save', member.folder);
+  assert.match(refused.stderr, /the cluster encrypts its backups/);
+  assert.equal((await member.run('snapshot', 'save', join(elsewhere, 'plain.db'))).code, 0);
 });
 
 test('a member that gets a key writes an encrypted backup at once', async (t) => {

@@ -152,14 +152,14 @@ test('reads YAML and JSON files, and those of etcd', async () => {
   assert.deepEqual([peerTls.isAuto, peerTls.allowed.commonNames], [true, ['x']]);
 });
 
-test('accepts the files of etcd that have obsolete keys, typing errors and YAML 1.1', async () => {
+test('accepts the files of etcd that have obsolete keys, unknown keys and YAML 1.1', async () => {
   const { config, warnings } = await loadFile(
     [
       'Name: pg1',
       'enable-v2: true',
       'debug: true',
       'log-package-levels: etcdserver=DEBUG',
-      'hearbeat-interval: 200',
+      'managed-by: ansible',
       'election-timeout: 2000',
       'election-timeout: 3000',
       'wal-dir: ~',
@@ -180,7 +180,7 @@ test('accepts the files of etcd that have obsolete keys, typing errors and YAML 
   assert.deepEqual(
     warnings.map((warning) => /yaml:\d+: (?:\S+: )??([\w-]+):? [a-z]+ /.exec(warning)?.[1]),
     [
-      'hearbeat-interval',
+      'managed-by',
       'election-timeout',
       'enable-v2',
       'debug',
@@ -233,6 +233,9 @@ test('rejects each invalid file with its line', async () => {
   for (const [content, expected] of [
     ['name: a\n\nnmae: b\n', /yaml:3: nmae: unknown key; did you mean name\?$/],
     ['name: a\nname: b\n', /yaml:2: name contradicts .*yaml:1: name; remove one of them$/],
+    ['consol: off\n', /unknown key; did you mean console\?$/],
+    ['self-managment: false\n', /unknown key; did you mean self-management\?$/],
+    ['voter: 5\n', /unknown key; did you mean voters\?$/],
     ['data_dir: /x\n', /unknown key; did you mean data-dir\?$/],
     ['client-transport-securty:\n  cert-file: /x\n', /securty: unknown key/],
     ['etcd:\n  client-cert-auth: true\n', /etcd: unknown key/],

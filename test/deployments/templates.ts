@@ -23,7 +23,9 @@ interface Rendered {
   readonly data?: object;
   readonly spec?: {
     readonly selector?: { readonly matchLabels?: Labels };
-    readonly template?: Pod & { readonly spec: { terminationGracePeriodSeconds: number } };
+    readonly template?: Pod & {
+      readonly spec: { terminationGracePeriodSeconds: number; shareProcessNamespace?: boolean };
+    };
     readonly ingress?: readonly { ports: readonly { port: number }[]; from?: readonly object[] }[];
   };
 }
@@ -135,6 +137,10 @@ test('the grace period of a pod follows shutdown-grace', async () => {
     const { spec } = await podOf('StatefulSet', `--set ${values}`);
     assert.equal(spec.terminationGracePeriodSeconds, seconds, values);
   }
+});
+
+test('a member is not PID 1, which its exit watchdog could not kill', async () => {
+  assert.equal((await podOf('StatefulSet')).spec.shareProcessNamespace, true);
 });
 
 test('the NetworkPolicy admits members, chosen clients, and the updater', async () => {

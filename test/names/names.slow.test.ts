@@ -304,6 +304,15 @@ scenario('members and commands find names although the first DNS server fails', 
   }
 });
 
+scenario('a link-local DNS server does not prevent the failover among the others', '', async () => {
+  const first = await addFirstServer('127.0.3.9', 'nameserver fe80::1%lo\nsearch .');
+  first.fault = 'SERVFAIL';
+  sandbox.dns.records.set('_etcd-client._tcp.example.test', [2379]);
+  const get = new Running(['--discovery-srv=example.test', '--dial-timeout=1s', 'get', 'k']);
+  await exitCodeOf(get);
+  assert.match(get.stderr, /localhost:2379/);
+});
+
 scenario('a slow DNS server overrules a later one that denies the name', '', async (t) => {
   const first = await addFirstServer('127.0.3.2', 'search .');
   first.records.set('member', ['127.0.0.9']);

@@ -12,6 +12,8 @@ spec:
   serviceAccountName: {{ include "raftkv.serviceAccountName" . | quote }}
   automountServiceAccountToken: {{ or $readsNode .Values.serviceAccount.automountServiceAccountToken }}
   terminationGracePeriodSeconds: {{ .Values.terminationGracePeriodSeconds | default (include "raftkv.stopSeconds" .) }}
+  # A member whose exit hangs kills itself, which PID 1 cannot do.
+  shareProcessNamespace: true
   {{- $affinity := tpl (toYaml .Values.affinity) . | fromYaml }}
   affinity:
     {{- include "raftkv.unlessEmpty" $affinity | indent 4 }}

@@ -8,3 +8,5 @@
 - { op: replace, path: /spec/containers/0/command/0, value: server }
 - { op: add, path: /spec/containers/0/command/0, value: raftkv }
 - { op: add, path: /spec/containers/0/securityContext, value: { runAsUser: 0, runAsGroup: 0 } }
+# A member whose exit hangs kills itself, which PID 1 cannot do.
+- { op: add, path: /spec/shareProcessNamespace, value: true }

@@ -11,7 +11,7 @@ export interface Listing {
   readonly locations: readonly string[];
   /** Those of them that could not be restored. */
   readonly damaged: readonly string[];
-  /** Those of them that a later backup has superseded. See `candidatesAmong`. */
+  /** Those of them that a later backup or a restore has superseded. See `candidatesAmong`. */
   readonly superseded: readonly string[];
   /** The place is one file. */
   readonly isNamed: boolean;
@@ -52,10 +52,10 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
   const [location] = newestAmong(locations);
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
-    const [first] = damaged;
-    const onlyDamaged =
-      `${first} is damaged, and there is no other backup; ` + 'name one with --restore-from';
-    return { ...offer, backup: undefined, problem: first ? onlyDamaged : problem };
+    const [first] = unusable;
+    const reason = damaged.length > 0 ? 'is damaged' : 'has data that a restore has replaced';
+    const noOther = `${first} ${reason}, and there is no other backup; name one with --restore-from`;
+    return { ...offer, backup: undefined, problem: first ? noOther : problem };
   }
   const { time = 0, timelineId = '', revision = 0 } = parseBackupName(location) ?? {};
   const backup = { location, time, series: String(timelineId), revision, isNamed };

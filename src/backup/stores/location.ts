@@ -7,10 +7,10 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 import { nullIfMissing } from '../../storage/files.js';
 import { checkHash } from '../format/hash.js';
 import { withBackup } from '../format/reader.js';
-import { parseBackupName } from '../names.js';
+import { parseBackupName, scheduledAmong } from '../names.js';
 import type { BackupKeys } from './age.js';
 import { BackupFolder } from './folder.js';
-import type { BackupStore, FileStore } from './store.js';
+import type { BackupStore, FileStore, ListedFile } from './store.js';
 
 const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
@@ -79,7 +79,7 @@ function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
         if (files.isLocal && !isEncrypted) path = location;
         else await writeFile(copyPath, content, { mode: 0o600 });
       });
-      await requireTrueName(path, location);
+      await requireTrueName(path, file, files);
       return path;
     },
   };
@@ -93,21 +93,34 @@ function notEncrypted(location: string): ConfigError {
 }
 
 /** Names order the backups, so an old one must not pass for a newer one. */
-async function requireTrueName(path: string, location: string): Promise<void> {
+async function requireTrueName(path: string, file: ListedFile, files: FileStore): Promise<void> {
+  const location = files.locationOf(file.name);
   const claimed = parseBackupName(location);
   if (claimed === null) return;
   // The reader of the backup verifies its hash.
   const found = await withBackup(path, { skipHashCheck: true }, (backup) => ({
     ...claimed,
+    after: [] as readonly bigint[],
     ...backup.origin(),
     revision: backup.revision,
   }));
   const isOlder = found.revision < claimed.revision || found.index < claimed.index;
-  if (!isOlder && found.timelineId === claimed.timelineId) return;
-  throw new SnapshotStreamError(
-    `the name of ${location} does not match its content, which has revision ${found.revision}, ` +
-      `index ${found.index} and timeline ${formatId(found.timelineId)}; ` +
-      'to use it anyway, give it a plain name such as backup.db',
+  if (isOlder || found.timelineId !== claimed.timelineId) {
+    throw new SnapshotStreamError(
+      `the name of ${location} does not match its content, which has revision ${found.revision}, ` +
+        `index ${found.index} and timeline ${formatId(found.timelineId)}; ` +
+        'to use it anyway, give it a plain name such as backup.db',
+    );
+  }
+  // `timelinesBefore` also names rival timelines. A restore waits anyway while those have backups.
+  const unproven = claimed.after.filter((id) => !found.after.includes(id));
+  if (file.isNamed || unproven.length === 0) return;
+  const stored = scheduledAmong((await files.list()) ?? []);
+  const rival = stored.find(({ timelineId }) => unproven.includes(timelineId));
+  if (rival === undefined) return;
+  throw new ConfigError(
+    `the name of ${location} claims to follow ${rival.name}, but its content does not; ` +
+      'remove the wrong backup, or name the right file itself instead of its folder',
   );
 }
 

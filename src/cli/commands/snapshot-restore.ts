@@ -3,7 +3,7 @@ import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
 import { shortageOf } from '../../backup/format/uploaded.js';
-import { parseBackupName } from '../../backup/names.js';
+import { nameForSafetyBackup, parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
 import { PART_BYTES, restoreCluster } from '../../client/restore.js';
@@ -235,7 +235,7 @@ async function savePresentState(id: bigint, options: RunningRestore, signal: Abo
       'the restore was cancelled, or the member lags behind; try another endpoint',
     );
   };
-  return saveAt(saveTo, 'before-restore', keyPath, signal, save).catch((thrown: unknown) => {
+  return saveAt(saveTo, nameForSafetyBackup, keyPath, signal, save).catch((thrown: unknown) => {
     const reason = reasonOf(thrown, globals);
     throw commandError(`the present state was not saved (see --save-to): ${reason}`);
   });

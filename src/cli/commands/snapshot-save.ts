@@ -3,9 +3,11 @@ import { createReadStream, existsSync, statSync, writeSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { isatty } from 'node:tty';
 import type { EtcdBackup } from '../../backup/format/reader.js';
+import { ClientError } from '../../client/errors.js';
 import { parseS3Url } from '../../config/urls.js';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
+import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { keyFile, openLocation, withTemporaryFile } from '../backups.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient, withEndpoint } from '../connect.js';
@@ -53,6 +55,9 @@ export const save = defineCommand({
       }
       return explained(globals, () => saveToStdout(globals));
     }
+    if (keyPath === '' && dataDir === '' && (await openLocation(path, '')).name === null) {
+      await explained(globals, () => requireUnencryptedBackups(globals, path));
+    }
     const signal = interruption();
     let version = '';
     const saveTo = (file: string): Promise<void> =>
@@ -60,7 +65,8 @@ export const save = defineCommand({
         ? saveStopped(dataDir, walDir || null, file, signal)
         : explained(globals, async () => void (version = await saveToFile(globals, file, signal)));
     try {
-      const location = await saveAt(path, 'snapshot', keyPath, signal, saveTo);
+      const { nameForBackup } = await import('../../backup/names.js');
+      const location = await saveAt(path, nameForBackup, keyPath, signal, saveTo);
       await writeOut([
         `Snapshot saved at ${location}\n`,
         version === '' ? '' : `Server version ${version}\n`,
@@ -76,12 +82,12 @@ export const save = defineCommand({
 /**
  * Returns the path or URL of the backup.
  *
- * @param label begins its name, if `location` is a folder or prefix
+ * @param nameFor names it, if `location` is a folder or prefix
  * @param saveTo writes it to a file, without encryption
  */
 export async function saveAt(
   location: string,
-  label: string,
+  nameFor: (time: number, backup: EtcdBackup) => string,
   keyPath: string,
   signal: AbortSignal,
   saveTo: (file: string) => Promise<void>,
@@ -95,12 +101,11 @@ export async function saveAt(
     return location;
   }
   const { withBackup } = await import('../../backup/format/reader.js');
-  const { nameForBackup } = await import('../../backup/names.js');
   const time = Date.now();
   return withTemporaryFile('snapshot.db', async (file) => {
     await saveTo(file);
-    const nameFor = (backup: EtcdBackup) => nameForBackup(backup, label, time) + store.suffix;
-    const stored = name ?? (await withBackup(file, { skipHashCheck: true }, nameFor));
+    const fullName = (backup: EtcdBackup) => nameFor(time, backup) + store.suffix;
+    const stored = name ?? (await withBackup(file, { skipHashCheck: true }, fullName));
     // Opened when the store reads it, so that its errors have a listener.
     const chunks: AsyncIterable<Buffer> = {
       [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
@@ -108,6 +113,22 @@ export async function saveAt(
     await store.write(stored, chunks, statSync(file).size);
     return store.locationOf(stored);
   });
+}
+
+/** A restore with a key does not take a backup without encryption from a folder, but waits. */
+async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
+  const answer = await withClient(globals, (client) =>
+    client.call(ClusterStatusService.Members, {}).catch((thrown: unknown) => {
+      // etcd does not have this service.
+      if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
+      throw thrown;
+    }),
+  );
+  if (!answer?.members.some(({ status }) => status?.backups?.isEncrypted)) return;
+  throw commandError(
+    `nothing was saved: the cluster encrypts its backups, and one without encryption in ${folder} ` +
+      'could block a restore; give --backup-key-file, or the name of a file in another folder',
+  );
 }
 
 /** As in etcdctl, all failures of a transfer have one exit code. */
