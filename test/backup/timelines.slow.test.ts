@@ -242,7 +242,7 @@ test('a second restore from a folder does not undo the first', async (t) => {
   for (const name of readdirSync(member.folder)) rmSync(join(member.folder, name));
   for (const name of readdirSync(source))
     copyFileSync(join(source, name), join(member.folder, name));
-  assert.match(await member.startWaiting(), /before-restore-\w+\.db .*no other backup/);
+  await assert.rejects(member.start(), /before-restore-\w+\.db .*no other backup/);
 });
 
 test('a cluster that encrypts its backups is not saved into a folder without the key', async (t) => {

@@ -234,7 +234,7 @@ test('rejects each invalid file with its line', async () => {
     ['name: a\n\nnmae: b\n', /yaml:3: nmae: unknown key; did you mean name\?$/],
     ['name: a\nname: b\n', /yaml:2: name contradicts .*yaml:1: name; remove one of them$/],
     ['consol: off\n', /unknown key; did you mean console\?$/],
-    ['self-managment: false\n', /unknown key; did you mean self-management\?$/],
+    ['hearbeat-interval: 200\n', /unknown key; did you mean heartbeat-interval\?$/],
     ['voter: 5\n', /unknown key; did you mean voters\?$/],
     ['data_dir: /x\n', /unknown key; did you mean data-dir\?$/],
     ['client-transport-securty:\n  cert-file: /x\n', /securty: unknown key/],
