@@ -240,8 +240,9 @@ test('a second restore from a folder does not undo the first', async (t) => {
   rmSync(join(source, saved));
   await member.lose();
   for (const name of readdirSync(member.folder)) rmSync(join(member.folder, name));
-  for (const name of readdirSync(source))
+  for (const name of readdirSync(source)) {
     copyFileSync(join(source, name), join(member.folder, name));
+  }
   await assert.rejects(member.start(), /before-restore-\w+\.db .*no other backup/);
 });
 

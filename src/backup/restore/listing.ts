@@ -54,8 +54,8 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
   if (location === undefined) {
     const [first] = unusable;
     const reason = damaged.length > 0 ? 'is damaged' : 'has data that a restore has replaced';
-    const noOther = `${first} ${reason}, and there is no other backup; name one with --restore-from`;
-    return { ...offer, backup: undefined, problem: first ? noOther : problem };
+    const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
+    return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }
   const { time = 0, timelineId = '', revision = 0 } = parseBackupName(location) ?? {};
   const backup = { location, time, series: String(timelineId), revision, isNamed };

@@ -126,8 +126,8 @@ async function requireUnencryptedBackups(globals: Globals, folder: string): Prom
   );
   if (!answer?.members.some(({ status }) => status?.backups?.isEncrypted)) return;
   throw commandError(
-    `nothing was saved: the cluster encrypts its backups, and one without encryption in ${folder} ` +
-      'could block a restore; give --backup-key-file, or the name of a file in another folder',
+    `nothing was saved: the cluster encrypts its backups, and one without encryption in ` +
+      `${folder} could block a restore; give --backup-key-file, or name a file in another folder`,
   );
 }
 
