@@ -23,7 +23,6 @@ export type {
 export { NodeError, type NodeErrorCode } from './embed/errors.js';
 export { ConfigError } from './config/errors.js';
 export { RaftkvError } from './lib/errors.js';
-export type { ConsoleLogger, Logger } from './lib/logger.js';
 export { ClientError, type ClientErrorCode } from './client/errors.js';
 export type { ClientErrorReason } from './client/reasons.js';
 export { MemberError, type MemberErrorCode } from './member/errors.js';

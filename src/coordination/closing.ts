@@ -1,11 +1,11 @@
 import type { Client } from '../client/client.js';
 import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
-import { emitProcessWarning } from '../lib/logger.js';
+import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { closed } from './errors.js';
 
-/** A lock, a leadership, a claim of `once` a job, or the items of `assign`. */
+/** A lock, a leadership, a claim of `once`, a job, or the items of `assign`. */
 interface Held {
   readonly name: string;
 }
@@ -30,6 +30,7 @@ export class Closing {
   constructor(
     private readonly client: Pick<Client, 'closed'>,
     private readonly clock: Clock,
+    private readonly logger: Logger,
     private readonly graceMs: number,
   ) {}
 
@@ -76,11 +77,7 @@ export class Closing {
     removeListener();
     over.abort(null);
     if (this.#held.size === 0 || this.client.closed.aborted) return;
-    const names = [...this.#held].map(({ name }) => name).join(', ');
-    emitProcessWarning(
-      `close() releases ${names} after ${this.graceMs} ms, although the work may still run: ` +
-        'stop the work and release the lock when its signal fires, or raise closeGraceMs',
-      'COORDINATION_CLOSED',
-    );
+    const fields = { holds: [...this.#held].map(({ name }) => name), closeGraceMs: this.graceMs };
+    this.logger.warn(fields, 'work has outlasted closeGraceMs and loses its locks');
   }
 }

@@ -3,12 +3,12 @@ import { ClientError, hasReason } from '../client/errors.js';
 import type { CallOptions } from '../client/types.js';
 import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
+import type { Logger } from '../lib/logger.js';
 import { onAnyAbort } from '../lib/on-abort.js';
 import type { Random } from '../lib/random.js';
 import type { ProcessInfo } from '../lib/this-process.js';
 import type { Closing } from './closing.js';
 import { closed } from './errors.js';
-import type { CoordinatorLogger } from './logger.js';
 import type { Call } from './types.js';
 
 /** The client and the settings that all recipes share. */
@@ -20,7 +20,7 @@ export interface Context {
   readonly clock: Clock;
   readonly random: Random;
   readonly process: ProcessInfo;
-  readonly logger: CoordinatorLogger;
+  readonly logger: Pick<Logger, 'warn' | 'error'>;
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;
@@ -38,6 +38,10 @@ export interface RecordLease {
   readonly ttlSeconds: number;
   /** Work that begins later gets another lease. */
   readonly sharedUntil: number;
+  /** How often it was chosen for a record. */
+  uses: number;
+  /** Revokes it. `closing.open` contains it until a record is sent or it is no longer shared. */
+  close(): Promise<void>;
 }
 
 /** A context whose operations continue while closing waits for work. */

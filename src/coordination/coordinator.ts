@@ -2,6 +2,7 @@ import type { Client } from '../client/client.js';
 import { BootClock, type Clock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { formatPaddedId } from '../lib/ids.js';
+import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
@@ -25,7 +26,7 @@ import {
   update,
 } from './kv.js';
 import { Lease } from './lease.js';
-import { COORDINATOR_LOGGER, type CoordinatorLogger, processWarnings } from './logger.js';
+import { coordinatorLogger } from './logger.js';
 import { NamespacedClient } from './namespaced-client.js';
 import { type AssignedItem, Assignment, type AssignOptions, itemKey } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
@@ -78,14 +79,14 @@ export interface CoordinatorOptions {
    * Receives failures of work, lost leases and late jobs. Default: the `logger` of `startNode` if
    * there is one, and otherwise process warnings.
    */
-  readonly logger?: CoordinatorLogger | undefined;
+  readonly logger?: Logger | ConsoleLogger | undefined;
 }
 
 export const COORDINATOR: Rules<CoordinatorOptions> = {
   namespace: is.string,
   defaultTimeoutMs: is.number,
   closeGraceMs: is.number,
-  logger: COORDINATOR_LOGGER,
+  logger: LOGGER,
 };
 
 /** The options of {@link createCoordinator}. */
@@ -124,14 +125,15 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
   } = options;
   checkOptions('a coordinator', settings, COORDINATOR);
   const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
-  const closing = new Closing(client, clock, closeGraceMs);
+  const logger = coordinatorLogger(clock, settings.logger);
+  const closing = new Closing(client, clock, logger, closeGraceMs);
   const context: Context = {
     client,
     prefix: '',
     clock,
     random,
     process,
-    logger: settings.logger ?? processWarnings(clock),
+    logger,
     defaultTimeoutMs,
     deadlines: new Deadlines(clock),
     closing,

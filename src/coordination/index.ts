@@ -1,4 +1,5 @@
 /** What `raftkv` and `raftkv/client` both export: the coordinator's types, codecs and error. */
+export type { ConsoleLogger, Logger } from '../lib/logger.js';
 export type { CallMessage, LeaseMessage, LockMessage } from '../lib/diagnostics.js';
 export {
   bytes,
@@ -13,7 +14,6 @@ export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordi
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
-export type { CoordinatorLogger } from './logger.js';
 export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.js';
 export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';

@@ -1,24 +1,36 @@
 import type { Clock } from '../lib/clock.js';
-import { emitProcessWarning, LimitedLog, silentLogger } from '../lib/logger.js';
-import { rule } from '../lib/options.js';
+import {
+  type ConsoleLogger,
+  emitProcessWarning,
+  LimitedLog,
+  type Logger,
+  silentLogger,
+  toLogger,
+} from '../lib/logger.js';
 
-/** Where a coordinator reports problems that no caller waits for. pino and `console` fit. */
-export interface CoordinatorLogger {
-  /** A failed attempt, a lost lease, or work that is late. `fields.err` is the error, if any. */
-  warn(fields: object, message: string): void;
-  /** A job has given up or skipped ticks. */
-  error(fields: object, message: string): void;
+/**
+ * Converts the option `logger`. The result's `warn` and `error` never throw: if there is no logger
+ * or it throws, the line becomes a process warning.
+ */
+export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger): Logger {
+  const fallback = processWarnings(clock);
+  if (given === undefined) return fallback;
+  const logger = toLogger(given);
+  const guarded = (level: 'warn' | 'error') => (fields: object, message: string) => {
+    try {
+      logger[level](fields, message);
+    } catch {
+      fallback[level](fields, message);
+    }
+  };
+  return { ...silentLogger, warn: guarded('warn'), error: guarded('error') };
 }
 
-export const COORDINATOR_LOGGER = rule('an object with warn and error', (value) => {
-  const { warn, error } = Object(value) as Partial<CoordinatorLogger>;
-  return typeof warn === 'function' && typeof error === 'function';
-});
-
-/** The default logger. Limits repeated warnings, because thousands of items can fail together. */
-export function processWarnings(clock: Clock): CoordinatorLogger {
+/** Limits repeated warnings, because thousands of items can fail together. */
+function processWarnings(clock: Clock): Logger {
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, () => clock.now());
-  return { warn: (fields, message) => limited.warn(message, fields, message), error: emit };
+  const warn = (fields: object, message: string) => limited.warn(message, fields, message);
+  return { ...silentLogger, warn, error: emit };
 }
 
 function emit({ err, ...fields }: { readonly err?: Error }, message: string): void {

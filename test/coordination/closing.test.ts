@@ -45,9 +45,8 @@ for (const [name, exclusively] of Object.entries(ways)) {
   });
 }
 
-test('close() releases a lock after the grace time, with a warning that names it', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, join } = world();
+test('close() releases a lock after the grace time, with a warning that names it', async () => {
+  const { clock, join, log } = world();
   const { coordinator } = join();
   await coordinator.lock('job');
   const next = watched(join().coordinator.lock('job'));
@@ -57,7 +56,8 @@ test('close() releases a lock after the grace time, with a warning that names it
   await assert.rejects(coordinator.lock('another'), { code: 'COORDINATION_CLOSED' });
   await clock.run(2);
   assert.deepEqual([next.isPending, closing.isPending], [false, false]);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /releases job after 5000 ms/);
+  const [line] = log.with('work has outlasted closeGraceMs and loses its locks');
+  assert.deepEqual([line?.['holds'], line?.['closeGraceMs']], [['job'], 5_000]);
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 

@@ -264,9 +264,10 @@ function inRange(key: string, rangeEnd: string): (candidate: string) => boolean 
 
 /**
  * What happens to a request. `noLeader`: rejected. `lost`: the connection breaks before the
- * response; the request was executed. `stuck`: no response until the timeout.
+ * response; the request was executed. `stuck`: no response until the timeout. `refused`:
+ * rejected with an error that the client does not retry.
  */
-export type Fate = 'done' | 'noLeader' | 'lost' | 'stuck';
+export type Fate = 'done' | 'noLeader' | 'lost' | 'stuck' | 'refused';
 
 const CANCELLED = new ChannelError(Status.CANCELLED, 'cancelled');
 
@@ -305,6 +306,7 @@ export class FakeChannel implements Channel {
     const fate = this.fate(method);
     await Promise.resolve();
     if (fate === 'noLeader') throw new ChannelError(Status.UNAVAILABLE, EtcdError.noLeader);
+    if (fate === 'refused') throw new ChannelError(Status.DATA_LOSS, 'etcdserver: corrupt cluster');
     if (fate === 'stuck') {
       await new Promise((resolve) => {
         for (const signal of [call.signal, this.#closed.signal]) {

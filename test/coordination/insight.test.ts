@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { subscribe, unsubscribe } from 'node:diagnostics_channel';
 import { test, type TestContext } from 'node:test';
-import { type CallMessage, type LeaseMessage, type LockMessage } from '../../src/client.js';
+import { type CallMessage, json, type LeaseMessage, type LockMessage } from '../../src/client.js';
 import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
@@ -108,8 +108,7 @@ test('a mirror is stale while its member is cut off, and not because nothing cha
 });
 
 test('a mirror whose watch is silent is stale although reads work, and warns', async (t) => {
-  const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join, log } = world();
   const { coordinator, channel } = join();
   t.mock.method(channel, 'stream', () => ({ send: () => true, end() {}, cancel() {} }));
   const flags = await coordinator.mirror('flags/');
@@ -118,5 +117,12 @@ test('a mirror whose watch is silent is stale although reads work, and warns', a
   assert.equal(flags.isStale, false);
   await clock.run(2);
   assert.equal(flags.isStale, true);
-  assert.match(String(warn.mock.calls[0]?.arguments[0]), /mirror of 'flags\/' may lack writes/);
+  assert.equal(log.with('a mirror is stale')[0]?.['mirror'], 'flags/');
+});
+
+test('a mirror logs a value that it cannot decode', async () => {
+  const { cluster, join, log } = world();
+  cluster.put('flags/a', '{');
+  await join().coordinator.namespace('', { codec: json() }).mirror('flags/');
+  assert.equal(log.with('a mirror leaves out an unreadable value')[0]?.['key'], 'flags/a');
 });

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { JobOptions, JobRun, Schedule } from '../../src/client.js';
 import { settle } from '../manual-clock.js';
-import { codeOf, every, never, watched, world } from './support.js';
+import { codeOf, every, type JoinOptions, never, watched, world } from './support.js';
 
 const MINUTE_MS = 60_000;
 const HOUR_MS = 60 * MINUTE_MS;
@@ -19,9 +19,9 @@ function replicas(options: JobOptions = {}) {
   const errors: string[] = [];
   const start = (
     work: (run: JobRun) => unknown = () => undefined,
-    { skewMs = 0, schedule = every(MINUTE_MS) }: { skewMs?: number; schedule?: Schedule } = {},
+    { schedule = every(MINUTE_MS), ...process }: JoinOptions & { schedule?: Schedule } = {},
   ) => {
-    const joined = here.join({ skewMs });
+    const joined = here.join(process);
     const counted = async (run: JobRun): Promise<void> => {
       begun.push(run.tick.getTime() / MINUTE_MS);
       await work(run);
@@ -59,8 +59,7 @@ test('deploys hand a tick over at once, and use none of its attempts', async () 
   assert.deepEqual([begun, done, errors], [[1, 1, 1, 1], [1], []]);
 });
 
-test('a deploy uses no attempt of work that outlasts closeGraceMs', async (t) => {
-  t.mock.method(process, 'emitWarning', () => undefined);
+test('a deploy uses no attempt of work that outlasts closeGraceMs', async () => {
   const { clock, done, start } = replicas({ maxAttempts: 1 });
   const { coordinator } = start(never);
   await clock.run(MINUTE_MS);
@@ -172,11 +171,11 @@ test('with overlap: latest, only the newest of the waiting ticks runs', async ()
 });
 
 test('catching up is logged, and skips ticks that are older than catchUpWindowMs', async () => {
-  const { clock, log, done, start, outage } = replicas({ catchUpWindowMs: 3 * MINUTE_MS });
+  const { clock, log, done, errors, start, outage } = replicas({ catchUpWindowMs: 3 * MINUTE_MS });
   await outage(10 * MINUTE_MS);
   start();
   await clock.run(5_000);
-  assert.deepEqual(done, [8, 9, 10]);
+  assert.deepEqual([done, errors], [[8, 9, 10], ['COORDINATION_GAVE_UP']]);
   assert.deepEqual(
     log.lines.map(({ message }) => message),
     ['a job is behind its schedule', 'skipped ticks that are older than catchUpWindowMs'],
@@ -350,4 +349,102 @@ test('close() waits for the work, and data and other names do not disturb a job'
   assert.deepEqual([closing.isPending, done, cluster.leases.size], [false, [1], 0]);
   const reserved = () => coordinator.namespace('j/').job('@raftkv', every(1), () => 0);
   assert.throws(reserved, /is reserved/);
+});
+
+test('a tick that is done does not run again if its record is refused at first', async () => {
+  const { clock, begun, start, takes } = replicas();
+  const { channel } = start(takes(1_000));
+  await clock.run(MINUTE_MS - 500);
+  channel.fate = (method) => (method === 'Txn' ? 'refused' : 'done');
+  await clock.run(2_000);
+  channel.fate = () => 'done';
+  await clock.run(50_000);
+  assert.deepEqual(begun, [1]);
+});
+
+for (const fate of ['noLeader', 'refused'] as const) {
+  test(`close() of a job ends although no result can be written: ${fate}`, async () => {
+    const { clock, start, takes } = replicas();
+    const { job, channel } = start(fate === 'refused' ? () => clock.sleep(2_000) : takes(20_000));
+    await clock.run(MINUTE_MS);
+    channel.fate = (method) => (fate === 'noLeader' || method === 'Txn' ? fate : 'done');
+    const closing = watched(job.close());
+    await clock.run(15_000);
+    assert.equal(closing.isPending, false);
+  });
+}
+
+test('a tick that always shuts its process down is given up', async () => {
+  const { clock, begun, errors, start, takes } = replicas({ maxAttempts: 2, backoffMs: 1 });
+  const boot = (): void => {
+    const { coordinator } = start(async (run) => {
+      void coordinator.close().then(boot);
+      await takes(1_000)(run);
+    });
+  };
+  boot();
+  await clock.run(2 * MINUTE_MS - 2_000);
+  assert.deepEqual([begun.length, errors], [12, ['COORDINATION_GAVE_UP']]);
+});
+
+test('a host whose schedule throws does not stop the other one', async () => {
+  const { clock, log, done, start } = replicas();
+  start(undefined, { host: 'a' });
+  await clock.run(5_000);
+  start(undefined, { host: 'b', schedule: () => assert.fail('no such time zone') });
+  await clock.run(3 * MINUTE_MS);
+  assert.deepEqual(done, [1, 2, 3]);
+  assert.match(String(log.lines[0]?.err), /no such time zone/);
+});
+
+test('a host that is closing while its work hangs does not stop the other one', async () => {
+  const { clock, done, start } = replicas({ concurrency: 5 });
+  const { job } = start(never, { host: 'a' });
+  await clock.run(MINUTE_MS);
+  start(undefined, { host: 'b' });
+  void job.close();
+  await clock.run(2 * MINUTE_MS);
+  assert.deepEqual(done, [2, 3]);
+});
+
+test('a schedule that ignores its argument is reported', async () => {
+  const { clock, log, start } = replicas();
+  start(undefined, { schedule: () => every(MINUTE_MS)(new Date(clock.now())) });
+  await clock.run(3_500);
+  assert.match(String(log.lines[0]?.err), /compute the tick from the argument/);
+});
+
+test('a logger that throws does not stop a job, and its line becomes a warning', async (t) => {
+  const warn = t.mock.method(process, 'emitWarning', () => undefined);
+  const { clock, log, done, start } = replicas();
+  t.mock.method(log, 'warn', () => assert.fail('the log is closed'));
+  start(({ attempt }) => attempt > 1 || fail());
+  await clock.run(1.5 * MINUTE_MS);
+  assert.deepEqual(done, [1]);
+  assert.match(String(warn.mock.calls[0]?.arguments[0]), /^an attempt of a tick has failed/);
+});
+
+test('console receives the message first', async (t) => {
+  const warn = t.mock.method(console, 'warn', () => undefined);
+  const { clock, start } = replicas();
+  start(fail, { logger: console });
+  await clock.run(MINUTE_MS);
+  assert.equal(warn.mock.calls[0]?.arguments[0], 'an attempt of a tick has failed');
+});
+
+test('the end of abandoned work is logged', async () => {
+  const { clock, log, start } = replicas({ timeoutMs: 1_000, maxAttempts: 2 });
+  start(({ attempt }) => clock.sleep(15_000).then(() => attempt > 1 || fail()));
+  await clock.run(2 * MINUTE_MS - 2_000);
+  const messages = log.with('abandoned work has ended').map(({ err }) => err?.message);
+  assert.deepEqual(messages, ['down', undefined]);
+});
+
+test('a backoffMs above the limit of the doubling is not shortened', async () => {
+  const { clock, begun, start } = replicas({ backoffMs: 12 * MINUTE_MS });
+  start(fail);
+  await clock.run(12 * MINUTE_MS);
+  assert.deepEqual(begun, [1]);
+  await clock.run(1.5 * MINUTE_MS);
+  assert.deepEqual(begun, [1, 1]);
 });

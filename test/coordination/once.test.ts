@@ -175,3 +175,25 @@ test('does not mistake another value for its record', async () => {
   cluster.put('k', 'data');
   await assert.rejects(join().coordinator.once('k', never), { code: 'COORDINATION_BAD_VALUE' });
 });
+
+test('close() revokes a lease that has no record because the work has failed', async () => {
+  const { cluster, join } = world();
+  const { coordinator } = join();
+  await assert.rejects(
+    coordinator.once('k', () => assert.fail('down')),
+    /down/,
+  );
+  await coordinator.close();
+  assert.equal(cluster.leases.size, 0);
+});
+
+test('at most 5000 records share a lease', async () => {
+  const { cluster, join } = world();
+  const { coordinator } = join();
+  for (let record = 0; record <= 5_000; record++) {
+    await coordinator.once('k', () => 0);
+    // The fake cluster is slow with many keys.
+    cluster.delete('k');
+  }
+  assert.equal(cluster.leases.size, 2);
+});

@@ -6,7 +6,7 @@ import {
   type CoordinatorOptions,
   createCoordinator,
 } from '../../src/coordination/coordinator.js';
-import type { CoordinatorLogger } from '../../src/coordination/logger.js';
+import type { Logger } from '../../src/lib/logger.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { TestCluster } from '../../src/testing/index.js';
 import { ManualClock } from '../manual-clock.js';
@@ -28,15 +28,19 @@ export interface World {
   };
 }
 
-interface JoinOptions extends CoordinatorOptions {
+export interface JoinOptions extends CoordinatorOptions {
   readonly host?: string;
   /** How far the wall clock of this process is ahead. */
   readonly skewMs?: number;
 }
 
 /** A logger that keeps its lines. */
-export class Log implements CoordinatorLogger {
+export class Log implements Logger {
   readonly lines: { message: string; err?: Error; [field: string]: unknown }[] = [];
+
+  debug(): void {}
+
+  info(): void {}
 
   warn(fields: object, message: string): void {
     this.lines.push({ message, ...fields });
@@ -44,6 +48,14 @@ export class Log implements CoordinatorLogger {
 
   error(fields: object, message: string): void {
     this.warn(fields, message);
+  }
+
+  fatal(fields: object, message: string): void {
+    this.warn(fields, message);
+  }
+
+  child(): Logger {
+    return this;
   }
 
   with(message: string): Log['lines'] {

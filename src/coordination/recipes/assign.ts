@@ -6,7 +6,7 @@ import { checkArgument, checkOptions } from '../arguments.js';
 import { text } from '../codecs.js';
 import { type Context, type Operation, untilClosed } from '../context.js';
 import { badArgument, CoordinationError, leaseLost } from '../errors.js';
-import { DEFAULT_TTL_MS, type Lease } from '../lease.js';
+import type { Lease } from '../lease.js';
 import type { Entry } from '../types.js';
 import { isCreatedAt } from '../values.js';
 import { isLabel, labelOf, type Operations } from './holder.js';
@@ -17,10 +17,10 @@ import {
   callBack,
   type Claim,
   createClaim,
-  keepTrying,
-  retry,
+  participate,
+  repeatUntilDone,
+  runWhileLeased,
   supervise,
-  withLeases,
   writeAll,
 } from './work.js';
 
@@ -95,8 +95,7 @@ interface Settings {
 /** This replica's part in spreading items. It works on its share until it is closed. */
 export class Assignment implements AsyncDisposable {
   readonly #settings: Settings;
-  readonly #closed = new AbortController();
-  readonly #finished: Promise<void>;
+  readonly #close: () => Promise<void>;
   #session: Session | null = null;
 
   /** @internal */
@@ -113,6 +112,7 @@ export class Assignment implements AsyncDisposable {
     requireUnreserved(context, name);
     context.signal.throwIfAborted();
     const assignment = context.prefix + name;
+    const closer = new AbortController();
     this.#settings = {
       name: assignment,
       prefix: reservedPrefix(name, 'assign/'),
@@ -124,10 +124,21 @@ export class Assignment implements AsyncDisposable {
         callBack(context, { assignment }, () => options.onError?.(err, item));
       },
       working: new Map(),
-      closed: this.#closed.signal,
+      closed: closer.signal,
       items: checkedItems(items),
     };
-    this.#finished = this.#run(context, options.ttlMs ?? DEFAULT_TTL_MS);
+    this.#close = participate(context, {
+      kind: 'assignment',
+      name: assignment,
+      ttlMs: options.ttlMs,
+      closer,
+      onFailure: this.#settings.onFailure,
+      takePart: (lease) => {
+        this.#session = new Session(untilClosed(context), this.#settings, lease);
+        return this.#session.run();
+      },
+      untilEnded: () => Promise.all(this.#settings.working.values()),
+    });
   }
 
   /** The items that this replica owns now, without those whose signal has fired. */
@@ -145,25 +156,13 @@ export class Assignment implements AsyncDisposable {
   }
 
   /** Aborts all work of this replica, and hands each item on when its work has ended. */
-  async close(): Promise<void> {
-    const message = `assignment ${this.#settings.name} is closed`;
-    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', message));
-    await this.#finished;
+  close(): Promise<void> {
+    return this.#close();
   }
 
   /** Calls {@link Assignment.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #run(context: Context, ttlMs: number): Promise<void> {
-    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
-    await withLeases(context, { ...this.#settings, ttlMs }, (lease) => {
-      this.#session = new Session(untilClosed(context), this.#settings, lease);
-      return this.#session.run();
-    });
-    removeListener();
-    await Promise.all(this.#settings.working.values());
   }
 }
 
@@ -221,7 +220,11 @@ class Session {
   }
 
   get owned(): string[] {
-    if (this.#lease.signal.aborted) return [];
+    return this.#lease.signal.aborted ? [] : this.#activeItems();
+  }
+
+  /** The items whose signal has not fired. */
+  #activeItems(): string[] {
     return [...this.#owned].filter(([, { stop }]) => !stop.signal.aborted).map(([item]) => item);
   }
 
@@ -239,7 +242,7 @@ class Session {
       onAbort(closed, () => void this.#stopAndClose(closed.reason)),
     ];
     const balance = (operation: Operation) => this.#balance(operation);
-    await keepTrying(this.#context, lease, [watchEnded], onFailure, balance);
+    await runWhileLeased(this.#context, lease, [watchEnded], onFailure, balance);
     for (const removeListener of removeListeners) removeListener();
     const isRefused = !lease.signal.aborted;
     const closing = this.#stopAndClose(closed.reason);
@@ -254,7 +257,7 @@ class Session {
   }
 
   #loseAll(reason: unknown): void {
-    const count = [...this.#owned.values()].filter(({ stop }) => !stop.signal.aborted).length;
+    const count = this.#activeItems().length;
     const fields = { assignment: this.#settings.name, items: count, err: reason };
     if (count > 0) this.#context.logger.warn(fields, 'lost all items of this replica');
     for (const owned of this.#owned.values()) lose(owned, reason);
@@ -416,7 +419,7 @@ class Session {
     const onError = (error: Error): void => {
       if (error !== signals.lost.reason) onFailure(error, item);
     };
-    await retry(this.#context, signals.stop, onError, attempt);
+    await repeatUntilDone(this.#context, signals.stop, onError, attempt);
     await new Promise<void>((resolve) => onAbort(signals.stop, resolve));
   }
 }

@@ -1,7 +1,8 @@
 import { isDate } from 'node:util/types';
+import { asError } from '../../lib/errors.js';
 import { groupBy } from '../../lib/group-by.js';
 import { dateOf } from '../../lib/this-process.js';
-import { badArgument } from '../errors.js';
+import { badArgument, CoordinationError } from '../errors.js';
 import {
   type Cursor,
   type JobState,
@@ -43,15 +44,24 @@ export type Step = { readonly cursor: Position } & (
   | { readonly kind: 'restore'; readonly ticks: readonly number[] }
 );
 
-/** Infinity: the schedule has ended. */
+/**
+ * Infinity: the schedule has ended.
+ * @throws CoordinationError COORDINATION_BAD_ARGUMENT if the schedule is faulty
+ */
 function tickAfter(schedule: Schedule, time: number): number {
-  const after = dateOf(time);
-  const tick: unknown = schedule(after);
+  let tick: unknown;
+  try {
+    tick = schedule(dateOf(time));
+  } catch (cause) {
+    const message = `the schedule has thrown: ${asError(cause).message}`;
+    throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });
+  }
   if (tick === null) return Infinity;
   if (isDate(tick) && tick.getTime() > time) return tick.getTime();
   const result = isDate(tick) ? tick.toJSON() : `a value of the type ${typeof tick}`;
   throw badArgument(
-    `the schedule must return a Date after ${dateOf(time).toISOString()} or null, not ${result}`,
+    `the schedule must return a Date after ${dateOf(time).toISOString()} or null, not ${result}: ` +
+      'compute the tick from the argument of the schedule, not from the current time',
   );
 }
 
@@ -113,6 +123,8 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
   if (state.cursor === undefined) return own.time + CHECKPOINT_MS;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
+  // Throws for a schedule that ignores its argument, whose ticks would never become due.
+  if (tick < Infinity) tickAfter(schedule, tick);
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }
 

@@ -9,13 +9,19 @@ import { leaseLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { isCreatedAt } from '../values.js';
 import { type JobKeys, putRecord, tickKey } from './job-state.js';
-import { type Claim, createClaim, isAbort, supervise } from './work.js';
+import { type Claim, createClaim, isAbort, repeatUntilDone, supervise } from './work.js';
+
+/**
+ * Further handovers of a tick count as attempts. Otherwise work that crashes a process which calls
+ * `close()` on a crash would be repeated forever.
+ */
+const MAX_FREE_HANDOVERS = 10;
 
 /** One attempt to do the work of a tick. Work that stops early must throw. */
 export interface JobRun extends Claim {
   /** The scheduled time. It can be long ago. */
   readonly tick: Date;
-  /** 1 for the first attempt. An attempt that a deploy has interrupted does not count. */
+  /** 1 for the first attempt. The first 10 attempts that `close()` interrupts do not count. */
   readonly attempt: number;
 }
 
@@ -37,34 +43,39 @@ export interface RunSettings {
 export class Attempt {
   /** The work has ended, or was abandoned. */
   readonly ended: Promise<unknown>;
-  /** The cluster has the result, or has refused it. */
+  /** The cluster has the result, or has refused the record of a failure. */
   readonly recorded: Promise<void>;
   readonly #runKey: string;
   readonly #tickKey: string;
   readonly #lost = new AbortController();
-  #uncounted: Promise<void> | undefined;
+  /** The write that takes this attempt out of the count, after `closed` has fired. */
+  #handover: Promise<void> | undefined;
 
   constructor(
     private readonly settings: RunSettings,
     private readonly lease: Lease,
     readonly tick: number,
     private readonly attempt: number,
+    private readonly handovers: number,
     readonly token: number,
   ) {
     this.#runKey = tickKey(settings.keys.runs, tick);
     this.#tickKey = tickKey(settings.keys.ticks, tick);
     const working = this.#work();
     this.ended = working;
-    this.recorded = working.then((result) => this.#write(result));
+    this.recorded = working.then(async (record) => {
+      await this.#handover;
+      await record();
+    });
   }
 
   onKeyDeleted(): void {
     this.#lost.abort(leaseLost(`key ${this.#runKey} was deleted`));
   }
 
-  /** Returns the transaction that records the result. Never rejects. */
-  async #work(): Promise<Txn> {
-    const { keys, closed, onFailure } = this.settings;
+  /** Returns a function that records the result. Never rejects. */
+  async #work(): Promise<() => Promise<void>> {
+    const { context, keys, closed, onFailure } = this.settings;
     const release = { compare: [this.#isOwn()], success: [opDelete(this.#runKey)] };
     const stop = new AbortController();
     const removeListeners = [
@@ -72,24 +83,25 @@ export class Attempt {
       onAnyAbort([this.#lost.signal, closed], ({ reason }) => stop.abort(reason)),
       // Does not wait for the work, because the process may be killed before that has stopped.
       onAbort(closed, () => {
-        if (this.#lost.signal.aborted) return;
-        this.#uncounted = this.#write(this.#update(this.attempt - 1));
+        if (this.#lost.signal.aborted || this.handovers >= MAX_FREE_HANDOVERS) return;
+        this.#handover = this.#writeOnce(this.#update(this.attempt - 1, this.handovers + 1));
       }),
     ];
     try {
       await this.#callWork(stop.signal);
       // Also after a loss. Otherwise work that blocks the event loop would run on every replica.
       const done = [opDelete(this.#tickKey), opDelete(tickKey(keys.failed, this.tick))];
-      return { success: [...done, opTxn(release)] };
+      const write = () => this.#write({ success: [...done, opTxn(release)] });
+      // The run key stays meanwhile. Giving up would make the tick run again.
+      return () => repeatUntilDone(context, context.signal, onFailure, write);
     } catch (thrown) {
       const error = asError(isAbort(thrown, stop.signal) ? stop.signal.reason : thrown);
       if (error !== closed.reason) onFailure(error, dateOf(this.tick), this.attempt);
-      if (this.#uncounted !== undefined) return release;
-      const update = opTxn(this.#update(this.attempt, shortText(error.message)));
-      return { ...release, success: [update, ...release.success] };
+      if (this.#handover !== undefined) return () => this.#writeOnce(release);
+      const update = opTxn(this.#update(this.attempt, this.handovers, shortText(error.message)));
+      return () => this.#writeOnce({ ...release, success: [update, ...release.success] });
     } finally {
       for (const removeListener of removeListeners) removeListener();
-      await this.#uncounted;
     }
   }
 
@@ -112,23 +124,27 @@ export class Attempt {
   }
 
   /** Does not bring back a tick that is done, or whose key an operator has deleted. */
-  #update(attempts: number, error?: string): Txn {
-    const record = { attempts, writer: this.lease.id, error };
+  #update(attempts: number, handovers: number, error?: string): Txn {
+    const record = { attempts, handovers, writer: this.lease.id, error };
     return {
       compare: [this.#isOwn(), compare(this.#tickKey, 'createRevision', '>', 0)],
       success: [putRecord(this.settings.keys.ticks, this.tick, record)],
     };
   }
 
-  /** Waits for an unavailable cluster, until the coordinator is closed. Never rejects. */
+  /** Waits for an unavailable cluster, until the coordinator is closed. */
   async #write(txn: Txn): Promise<void> {
+    const { context } = this.settings;
+    await run(context, { timeoutMs: Infinity }, ({ repeatable }) =>
+      context.client.txn(txn, repeatable),
+    );
+  }
+
+  /** Reports a refusal, and does not repeat the write. Never rejects. */
+  #writeOnce(txn: Txn): Promise<void> {
     const { context, onFailure } = this.settings;
-    try {
-      await run(context, { timeoutMs: Infinity }, ({ repeatable }) =>
-        context.client.txn(txn, repeatable),
-      );
-    } catch (thrown) {
+    return this.#write(txn).catch((thrown: unknown) => {
       if (!context.signal.aborted) onFailure(asError(thrown));
-    }
+    });
   }
 }

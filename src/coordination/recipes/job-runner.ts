@@ -3,7 +3,7 @@ import type { KeyValue } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { dateOf } from '../../lib/this-process.js';
 import { type Operation, run } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { CoordinationError, hasCode } from '../errors.js';
 import type { Lease } from '../lease.js';
 import { isCreatedAt, prefixRange } from '../values.js';
 import { labelOf, type Operations } from './holder.js';
@@ -21,7 +21,7 @@ import {
 import { Attempt, type RunSettings } from './job-run.js';
 import { deleteAll, type JobState, predatesRestore, putRecord, tickKey } from './job-state.js';
 import { untilEvent } from './watch.js';
-import { keepTrying } from './work.js';
+import { runWhileLeased } from './work.js';
 
 /** A host that finds itself alone waits this long for others, before it trusts its own clock. */
 const ALONE_MS = 3_000;
@@ -38,7 +38,18 @@ const RESTORED = 'the cluster was restored or repaired, so the tick may have run
 
 export interface JobSettings extends RunSettings, Policy {
   readonly backoffMs: number;
-  readonly onGivenUp: (error: Error, tick: Date) => void;
+  /** Calls `onError` of the application. */
+  readonly notify: (error: Error, tick: Date) => void;
+}
+
+/** Ticks that are given up together. */
+interface FailedTicks {
+  readonly ticks: readonly number[];
+  /** Names them in the message. */
+  readonly what: string;
+  readonly error: string;
+  /** Delete their active keys. */
+  readonly deletions: Operations;
 }
 
 /** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
@@ -59,14 +70,29 @@ export class JobRunner {
 
   /** Takes part until the lease is lost, or until the job is closed and its attempts have ended. */
   async takePart(lease: Lease): Promise<void> {
-    const { context, closed, onFailure } = this.settings;
+    const { context, keys, closed, onFailure } = this.settings;
     this.#aloneUntil = undefined;
-    const loop = async (operation: Operation): Promise<void> => {
-      for (;;) await this.#round(operation, lease);
+    // A reading that this replica no longer renews would hold back the agreed time.
+    const withdrawClock = async ({ repeatable }: Operation): Promise<void> => {
+      await context.client.del(keys.clocks + lease.id, {}, repeatable);
     };
-    await keepTrying(context, lease, [closed], onFailure, loop);
-    const recorded = Promise.all([...this.#attempts].map((attempt) => attempt.recorded));
-    await Promise.race([recorded, new Promise<void>((resolve) => onAbort(lease.signal, resolve))]);
+    await runWhileLeased(context, lease, [closed], onFailure, async (operation) => {
+      try {
+        for (;;) await this.#round(operation, lease);
+      } catch (thrown) {
+        // Only for a faulty schedule. A refusal concerns all hosts, and if all withdrew, the first
+        // one to return would trust its own clock.
+        if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
+        throw thrown;
+      }
+    });
+    if (this.#attempts.size > 0) void runWhileLeased(context, lease, [], onFailure, withdrawClock);
+    await Promise.race([
+      Promise.all([...this.#attempts].map((attempt) => attempt.recorded)),
+      new Promise<void>((resolve) => onAbort(lease.signal, resolve)),
+      // Limits the wait for a cluster that refuses a result.
+      this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
+    ]);
     // After a loss, the others must still wait for the work, but this replica need not.
     if (lease.signal.aborted) void this.untilEnded().then(() => lease.close());
     else await lease.close();
@@ -127,11 +153,12 @@ export class JobRunner {
   /** The pause of a tick begins when this replica sees that it does not run. */
   #updatePauses({ ticks, runs }: JobState, lease: Lease): void {
     const { context, backoffMs } = this.settings;
+    const maxPauseMs = Math.max(backoffMs, MAX_BACKOFF_MS);
     const before = this.#pauses;
     this.#pauses = new Map();
     for (const [tick, { attempts, writer, modRevision }] of ticks) {
       if (runs.has(tick) || attempts === 0) continue;
-      const pauseMs = Math.min(backoffMs * 2 ** (attempts - 1), MAX_BACKOFF_MS);
+      const pauseMs = Math.min(backoffMs * 2 ** (attempts - 1), maxPauseMs);
       const extraMs = writer === lease.id ? SAME_REPLICA_PAUSE_MS : 0;
       const end = before.get(modRevision) ?? context.clock.now() + pauseMs + extraMs;
       this.#pauses.set(modRevision, end);
@@ -181,30 +208,45 @@ export class JobRunner {
   }
 
   async #takeStep(operation: Operation, lease: Lease, state: JobState, step: Step): Promise<void> {
-    const { context, keys, name } = this.settings;
+    const { context, keys, name, notify } = this.settings;
     if (step.kind === 'begin') {
       await this.#begin(lease, state, step);
-    } else if (step.kind === 'giveUp' || step.kind === 'restore') {
-      await this.#giveUp(operation, lease, state, step);
+    } else if (step.kind === 'giveUp') {
+      await this.#giveUp(operation, lease, state, step, {
+        ticks: [step.tick],
+        what: `tick ${dateOf(step.tick).toISOString()} after ${step.record.attempts} attempts`,
+        error: step.record.error ?? NO_RESULT,
+        deletions: [opDelete(tickKey(keys.ticks, step.tick))],
+      });
+    } else if (step.kind === 'restore') {
+      await this.#giveUp(operation, lease, state, step, {
+        ticks: step.ticks,
+        what: describeRange(step.ticks[0] ?? step.cursor.time, step.cursor.time),
+        error: RESTORED,
+        deletions: [deleteAll(keys.ticks), deleteAll(keys.runs)],
+      });
     } else {
       const { succeeded } = await this.#commit(lease, state, step, [], keys.cursor);
       if (!succeeded || step.kind !== 'skip') return;
       const fields = { job: name, from: dateOf(step.first), to: dateOf(step.cursor.time) };
       context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
+      const what = describeRange(step.first, step.cursor.time);
+      notify(gaveUp(what, 'they are older than catchUpWindowMs'), fields.from);
     }
   }
 
   async #begin(lease: Lease, state: JobState, step: Step & { kind: 'begin' }): Promise<void> {
     const { context, keys } = this.settings;
     const runKey = tickKey(keys.runs, step.tick);
+    const handovers = state.ticks.get(step.tick)?.handovers ?? 0;
     const writes = [
-      putRecord(keys.ticks, step.tick, { attempts: step.attempt, writer: lease.id }),
+      putRecord(keys.ticks, step.tick, { attempts: step.attempt, handovers, writer: lease.id }),
       opPut(runKey, labelOf(context), { lease: lease.leaseId }),
     ];
     const { witness } = await this.#commit(lease, state, step, writes, runKey);
     if (witness?.lease !== lease.leaseId) return;
     const token = witness.createRevision;
-    const attempt = new Attempt(this.settings, lease, step.tick, step.attempt, token);
+    const attempt = new Attempt(this.settings, lease, step.tick, step.attempt, handovers, token);
     this.#attempts.add(attempt);
     void attempt.recorded.then(() => {
       this.#attempts.delete(attempt);
@@ -216,19 +258,14 @@ export class JobRunner {
     operation: Operation,
     lease: Lease,
     state: JobState,
-    step: Step & { kind: 'giveUp' | 'restore' },
+    step: Step,
+    { ticks, what, error, deletions }: FailedTicks,
   ): Promise<void> {
-    const { context, keys, onGivenUp } = this.settings;
-    const isRestore = step.kind === 'restore';
-    const ticks = isRestore ? step.ticks : [step.tick];
-    const error = isRestore ? RESTORED : (step.record.error ?? NO_RESULT);
+    const { context, keys, name, notify } = this.settings;
     const puts = ticks.map((tick) => {
       const attempts = state.ticks.get(tick)?.attempts ?? 0;
       return putRecord(keys.failed, tick, { attempts, writer: lease.id, error });
     });
-    const deletions = isRestore
-      ? [deleteAll(keys.ticks), deleteAll(keys.runs)]
-      : [opDelete(tickKey(keys.ticks, step.tick))];
     const [first] = ticks;
     const key = first === undefined ? keys.cursor : tickKey(keys.failed, first);
     const { witness } = await this.#commit(lease, state, step, [...puts, ...deletions], key);
@@ -236,12 +273,9 @@ export class JobRunner {
       witness && witness.modRevision > state.revision && witness.value.includes(lease.id);
     if (first === undefined || isOwn !== true) return;
 
-    const [from, to] = [first, step.cursor.time].map((time) => dateOf(time).toISOString());
-    const what = isRestore
-      ? `the ticks from ${from} to ${to}`
-      : `tick ${from} after ${step.record.attempts} attempts`;
-    const message = `gave up ${what} (${error}): call retry(tick) to run a tick again`;
-    onGivenUp(new CoordinationError('COORDINATION_GAVE_UP', message), dateOf(first));
+    const fields = { job: name, tick: dateOf(first), err: gaveUp(what, error) };
+    context.logger.error(fields, 'gave up a tick');
+    notify(fields.err, fields.tick);
 
     const oldestKept = [...(await keys.readFailed(context, operation)).keys()].at(
       -MAX_FAILED_TICKS,
@@ -292,4 +326,13 @@ export class JobRunner {
       woken.abort(null);
     }
   }
+}
+
+function describeRange(from: number, to: number): string {
+  return `the ticks from ${dateOf(from).toISOString()} to ${dateOf(to).toISOString()}`;
+}
+
+function gaveUp(what: string, why: string): CoordinationError {
+  const message = `gave up ${what} (${why}): call retry(tick) to run a tick again`;
+  return new CoordinationError('COORDINATION_GAVE_UP', message);
 }

@@ -47,6 +47,8 @@ export interface Cursor extends Stamp {
 /** A tick that has begun, or was given up. */
 export interface TickRecord {
   readonly attempts: number;
+  /** The attempts that were handed over by `close()`, and are not in `attempts`. */
+  readonly handovers?: number | undefined;
   /** The lease of the replica that has written the record. */
   readonly writer: string;
   /** Why the last attempt has failed. Absent if it has not reported a result. */
@@ -128,8 +130,8 @@ export function tickKey(prefix: string, tick: number): string {
   return prefix + dateOf(tick).toISOString();
 }
 
-export function putRecord(prefix: string, tick: number, { attempts, writer, error }: TickRecord) {
-  return opPut(tickKey(prefix, tick), JSON.stringify({ attempts, writer, error }));
+export function putRecord(prefix: string, tick: number, record: TickRecord) {
+  return opPut(tickKey(prefix, tick), JSON.stringify(record));
 }
 
 export function deleteAll(prefix: string) {

@@ -1,12 +1,10 @@
 import { isDate } from 'node:util/types';
 import { opDelete } from '../../client/messages.js';
-import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
-import { badArgument, CoordinationError } from '../errors.js';
-import { DEFAULT_TTL_MS } from '../lease.js';
+import { badArgument } from '../errors.js';
 import type { Call } from '../types.js';
 import { isCreatedAt } from '../values.js';
 import { dueTicks, type Schedule } from './job-policy.js';
@@ -14,7 +12,7 @@ import type { JobRun } from './job-run.js';
 import { JobRunner, type JobSettings } from './job-runner.js';
 import { JobKeys, putRecord, tickKey } from './job-state.js';
 import { requireUnreserved } from './own-keys.js';
-import { callBack, withLeases } from './work.js';
+import { callBack, participate } from './work.js';
 
 /*
  * The interface of a job. job-state.ts has its keys, job-policy.ts decides what happens next,
@@ -44,7 +42,7 @@ export interface JobOptions {
   readonly maxAttempts?: number | undefined;
   /**
    * The pause after the first failed attempt, in milliseconds. It doubles with each further one, up
-   * to 10 minutes. Default: 10,000.
+   * to 10 minutes. A longer pause stays as it is. Default: 10,000.
    */
   readonly backoffMs?: number | undefined;
   /**
@@ -64,8 +62,8 @@ export interface JobOptions {
   readonly ttlMs?: number | undefined;
   /**
    * Receives the errors that the coordinator's logger receives: each failed attempt of this
-   * replica, `COORDINATION_GAVE_UP` on one of the replicas, and without a tick the errors of the
-   * schedule and the refusals of the cluster.
+   * replica, `COORDINATION_GAVE_UP` on one of the replicas for ticks that are given up or skipped,
+   * and without a tick the errors of the schedule and the refusals of the cluster.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
@@ -112,8 +110,7 @@ export interface JobStatus {
 /** This replica's part in a job. It runs ticks until it is closed. */
 export class Job implements AsyncDisposable {
   readonly #settings: JobSettings;
-  readonly #closed = new AbortController();
-  readonly #finished: Promise<void>;
+  readonly #close: () => Promise<void>;
 
   /** @internal */
   constructor(
@@ -132,6 +129,7 @@ export class Job implements AsyncDisposable {
     const job = context.prefix + name;
     const notify = (error: Error, tick: Date | undefined): void =>
       callBack(context, { job }, () => options.onError?.(error, tick));
+    const closer = new AbortController();
     this.#settings = {
       context: untilClosed(context),
       name: job,
@@ -144,18 +142,24 @@ export class Job implements AsyncDisposable {
       backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
       timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
       catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
-      closed: this.#closed.signal,
+      closed: closer.signal,
       onFailure(err, tick, attempt) {
         const message = tick ? 'an attempt of a tick has failed' : 'a job cannot continue for now';
         context.logger.warn({ job, tick, attempt, err }, message);
         notify(err, tick);
       },
-      onGivenUp(err, tick) {
-        context.logger.error({ job, tick, err }, 'gave up a tick');
-        notify(err, tick);
-      },
+      notify,
     };
-    this.#finished = this.#run(context, options.ttlMs ?? DEFAULT_TTL_MS);
+    const runner = new JobRunner(this.#settings);
+    this.#close = participate(context, {
+      kind: 'job',
+      name: job,
+      ttlMs: options.ttlMs,
+      closer,
+      onFailure: this.#settings.onFailure,
+      takePart: (lease) => runner.takePart(lease),
+      untilEnded: () => runner.untilEnded(),
+    });
   }
 
   /** Reads the ticks that are pending or have failed, on all replicas together. */
@@ -193,23 +197,13 @@ export class Job implements AsyncDisposable {
   }
 
   /** Aborts the runs of this replica, and waits until they have ended. Others complete them. */
-  async close(): Promise<void> {
-    const message = `job ${this.#settings.name} is closed`;
-    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', message));
-    await this.#finished;
+  close(): Promise<void> {
+    return this.#close();
   }
 
   /** Calls {@link Job.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #run(context: Context, ttlMs: number): Promise<void> {
-    const removeListener = onAbort(context.signal, () => this.#closed.abort(context.signal.reason));
-    const runner = new JobRunner(this.#settings);
-    await withLeases(context, { ...this.#settings, ttlMs }, (lease) => runner.takePart(lease));
-    removeListener();
-    await runner.untilEnded();
   }
 
   async #retry(operation: Operation, tick: number): Promise<void> {

@@ -1,6 +1,5 @@
 import type { KeyValue, KeyValueEvent, Watcher } from '../../client/types.js';
 import { Condition } from '../../lib/condition.js';
-import { emitProcessWarning } from '../../lib/logger.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions } from '../arguments.js';
 import type { Decoder } from '../codecs.js';
@@ -30,7 +29,7 @@ const CHECKS_PER_PERIOD = 4;
 export interface MirrorOptions extends Call {
   /**
    * Called for each value that the codec rejects (`COORDINATION_BAD_VALUE`). The map does not
-   * contain its key. Default: emits a process warning.
+   * contain its key. Default: logs a warning.
    */
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
   /**
@@ -39,8 +38,8 @@ export interface MirrorOptions extends Call {
    */
   readonly staleAfterMs?: number | undefined;
   /**
-   * Called when {@link LiveMap.isStale} changes while the map is open. Default: emits a process
-   * warning when it becomes true.
+   * Called when {@link LiveMap.isStale} changes while the map is open. Default: logs a warning
+   * when it becomes true.
    */
   readonly onStale?: ((isStale: boolean) => void) | undefined;
 }
@@ -107,13 +106,18 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
    * @internal
    */
   constructor(context: Context, codec: Decoder<T>, prefix: Key, options: MirrorOptions = {}) {
-    const { onUnreadable = warn, staleAfterMs = Infinity } = options;
-    const { onStale = (isStale) => isStale && warnOfStale(context, prefix, staleAfterMs) } =
-      options;
+    const { logger } = context;
+    const subject = { mirror: context.prefix + keyText(prefix) };
+    const {
+      staleAfterMs = Infinity,
+      onStale = (isStale) =>
+        isStale && logger.warn({ ...subject, staleAfterMs }, 'a mirror is stale'),
+      onUnreadable = (err, key) =>
+        logger.warn({ ...subject, key, err }, 'a mirror leaves out an unreadable value'),
+    } = options;
     this.#context = context;
     this.#codec = codec;
     this.#onUnreadable = onUnreadable;
-    const subject = { mirror: context.prefix + keyText(prefix) };
     this.#callBack = (listener) => callBack(context, subject, listener);
     this.#staleAfterMs = staleAfterMs;
     this.#confirmedAt = context.clock.now();
@@ -386,16 +390,4 @@ function catchBadValue<R>(read: () => R): R | CoordinationError {
     if (thrown instanceof CoordinationError) return thrown;
     throw thrown;
   }
-}
-
-function warn(error: CoordinationError, key: string): void {
-  emitProcessWarning(`mirror leaves ${key} out: ${error.message}`, error.code);
-}
-
-function warnOfStale(context: Context, prefix: Key, staleAfterMs: number): void {
-  emitProcessWarning(
-    `the mirror of '${context.prefix}${keyText(prefix)}' may lack writes that are older than ` +
-      `${staleAfterMs} ms: check the connection to the cluster, and that it has a leader`,
-    'RAFTKV_MIRROR_STALE',
-  );
 }

@@ -14,7 +14,7 @@ import {
   untilClosed,
 } from '../context.js';
 import { CoordinationError, hasCode } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease, secondsOf } from '../lease.js';
+import { DEFAULT_TTL_MS, Lease, revoke, secondsOf } from '../lease.js';
 import type { Call, Holder } from '../types.js';
 import { isCreatedAt } from '../values.js';
 import {
@@ -48,6 +48,8 @@ const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 const MAX_KEEP_MS = 9e12;
 /** Records share a lease if their times, and their `keepMs`, differ by less than this fraction. */
 const SHARING_FRACTION = 0.05;
+/** The end of a lease deletes all its keys at once, which delays other requests. */
+const MAX_RECORDS_PER_LEASE = 5_000;
 /** The pause after the cluster has refused a record or its lease. */
 const REFUSED_PAUSE_MS = 1_000;
 
@@ -213,18 +215,33 @@ async function tryToClaim(
 }
 
 /** The client chooses the ID, so that concurrent calls share a lease that is not granted yet. */
-function chooseRecordLease({ clock, random, recordLeases }: Context, keepMs: number): RecordLease {
+function chooseRecordLease(context: Context, keepMs: number): RecordLease {
+  const { clock, closing, random, recordLeases } = context;
   const ttlSeconds = secondsOf(keepMs);
   const now = clock.now();
   for (const lease of recordLeases) {
     const excess = lease.ttlSeconds / ttlSeconds - 1;
-    if (lease.sharedUntil <= now) recordLeases.delete(lease);
-    else if (excess >= 0 && excess <= SHARING_FRACTION) return lease;
+    if (lease.sharedUntil <= now || lease.uses >= MAX_RECORDS_PER_LEASE) {
+      recordLeases.delete(lease);
+      closing.open.delete(lease);
+    } else if (excess >= 0 && excess <= SHARING_FRACTION) {
+      lease.uses++;
+      return lease;
+    }
   }
   const randomBits = () => BigInt(random.below(2 ** 31));
-  const id = (1n << 62n) | (randomBits() << 31n) | randomBits();
-  const lease = { id, ttlSeconds, sharedUntil: now + ttlSeconds * 1_000 * SHARING_FRACTION };
+  const lease: RecordLease = {
+    id: (1n << 62n) | (randomBits() << 31n) | randomBits(),
+    ttlSeconds,
+    sharedUntil: now + ttlSeconds * 1_000 * SHARING_FRACTION,
+    uses: 1,
+    close() {
+      closing.open.delete(lease);
+      return revoke(context, lease.id);
+    },
+  };
   recordLeases.add(lease);
+  closing.open.add(lease);
   return lease;
 }
 
@@ -288,6 +305,7 @@ async function recordAsDone(
     for (;;) {
       try {
         await renewOrGrant(context, operation, recordLease);
+        context.closing.open.delete(recordLease);
         return (await context.client.txn(txn, operation.repeatable)).succeeded;
       } catch (thrown) {
         if (!hasReason(thrown, 'NO_SPACE') || operation.leftMs <= REFUSED_PAUSE_MS) throw thrown;

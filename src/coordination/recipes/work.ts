@@ -2,7 +2,7 @@ import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
 import { CoordinationError } from '../errors.js';
-import { Lease } from '../lease.js';
+import { DEFAULT_TTL_MS, Lease } from '../lease.js';
 import type { Operations } from './holder.js';
 
 /* What the recipes share that call functions of the application. */
@@ -69,8 +69,8 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
 
 /**
  * Runs work of the application, and warns if it still runs SLOW_STOP_MS after `stop`. If it still
- * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and ignores
- * the result of the work.
+ * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and only logs
+ * the end of the work.
  *
  * @param subject the fields that name the work in the log
  */
@@ -92,11 +92,20 @@ export async function supervise<R>(
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
     logger.warn(fields, 'work still runs after its signal has fired');
   });
+  const working = (async () => work())();
+  const logEnd = (err?: Error) => logger.warn({ ...subject, err }, 'abandoned work has ended');
   const abandoned = new Promise<never>((_resolve, reject) => {
-    if (lost) afterGrace(lost, () => reject(asError(lost.reason)));
+    if (lost === undefined) return;
+    afterGrace(lost, () => {
+      reject(asError(lost.reason));
+      working.then(
+        () => logEnd(),
+        (thrown) => logEnd(asError(thrown)),
+      );
+    });
   });
   try {
-    return await Promise.race([work(), abandoned]);
+    return await Promise.race([working, abandoned]);
   } finally {
     for (const cleanUp of cleanUps) cleanUp();
   }
@@ -106,7 +115,7 @@ export async function supervise<R>(
  * Repeats `attempt` until it returns or `signal` fires. Never rejects.
  * @param onFailure receives each failure that is not caused by `signal`
  */
-export async function retry(
+export async function repeatUntilDone(
   { clock }: Context,
   signal: AbortSignal,
   onFailure: (error: Error) => void,
@@ -130,34 +139,47 @@ export async function retry(
 
 /** A replica's part in a job or an assignment. */
 interface Participant {
+  readonly kind: 'job' | 'assignment';
   readonly name: string;
-  readonly ttlMs: number;
-  readonly closed: AbortSignal;
+  readonly ttlMs: number | undefined;
+  /** Is aborted when the participant or its coordinator is closed. */
+  readonly closer: AbortController;
   readonly onFailure: (error: Error) => void;
+  readonly takePart: (lease: Lease) => Promise<void>;
+  /** Resolves when all work has ended, including that of lost leases. */
+  readonly untilEnded: () => Promise<unknown>;
 }
 
-/** Calls `takePart` with a lease, and with a new one after each loss, until `closed` fires. */
-export function withLeases(
-  context: Context,
-  { name, ttlMs, closed, onFailure }: Participant,
-  takePart: (lease: Lease) => Promise<void>,
-): Promise<void> {
-  return retry(context, closed, onFailure, async () => {
-    while (!closed.aborted) {
-      const lease = await run(context, { signal: closed, timeoutMs: Infinity }, (operation) =>
+/**
+ * Calls `takePart` with a lease, and with a new one after each loss, until it is closed.
+ * @returns a function that closes the participant and waits for its work
+ */
+export function participate(context: Context, participant: Participant): () => Promise<void> {
+  const { kind, name, ttlMs = DEFAULT_TTL_MS, closer, onFailure } = participant;
+  const { signal } = closer;
+  const removeListener = onAbort(context.signal, () => closer.abort(context.signal.reason));
+  const finished = repeatUntilDone(context, signal, onFailure, async () => {
+    while (!signal.aborted) {
+      const lease = await run(context, { signal, timeoutMs: Infinity }, (operation) =>
         Lease.grant(context, ttlMs, operation, name),
       );
       context.closing.waitFor({ name }, lease.signal);
-      await takePart(lease);
+      await participant.takePart(lease);
     }
   });
+  return async () => {
+    removeListener();
+    closer.abort(new CoordinationError('COORDINATION_CLOSED', `${kind} ${name} is closed`));
+    await finished;
+    await participant.untilEnded();
+  };
 }
 
 /**
  * Runs the loop of a replica until its lease is lost or a signal fires. If the cluster refuses a
  * request, the loop begins again after a pause, and the lease and the work continue meanwhile.
  */
-export async function keepTrying(
+export async function runWhileLeased(
   context: Context,
   lease: Lease,
   signals: readonly AbortSignal[],
@@ -165,7 +187,7 @@ export async function keepTrying(
   loop: (operation: Operation) => Promise<void>,
 ): Promise<void> {
   const operation = new Operation(context, { timeoutMs: Infinity }, lease.signal, ...signals);
-  await retry(context, operation.signal, onFailure, async () => {
+  await repeatUntilDone(context, operation.signal, onFailure, async () => {
     try {
       await loop(operation);
     } catch (thrown) {
