@@ -69,8 +69,8 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
 
 /**
  * Runs work of the application, and warns if it still runs SLOW_STOP_MS after `stop`. If it still
- * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and only logs
- * the end of the work.
+ * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and only
+ * logs the end of the work.
  *
  * @param subject the fields that name the work in the log
  */
