@@ -10,14 +10,17 @@ import type { Discovery } from '../bootstrap/survey.js';
 import type { SelfManagementConfig } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, isWildcard, urlsOf, withHost } from '../config/urls.js';
-import { CallError } from '../http2/client.js';
 import { SystemClock, TickClock } from '../lib/clock.js';
 import type { Member } from '../member/member.js';
 import type { PeerAddress } from '../raft/ports.js';
-import { Status } from '../rpc/status.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecurity } from '../transport/dial.js';
-import { describeMemberAt, describeReplica, type JoinHandler } from '../transport/join.js';
+import {
+  describeMemberAt,
+  describeReplica,
+  type JoinHandler,
+  lacksJoinService,
+} from '../transport/join.js';
 import { PEER_URL } from '../transport/peer-urls.js';
 import { assertResolved, discoverAddresses, type Discovered, ownAddress } from './addresses.js';
 import type { Ports, Waiting } from './waiting.js';
@@ -97,7 +100,7 @@ export class Replica {
     // While a static cluster changes over to --join, some of its members lack the service Join.
     const describe: Discovery['describe'] = (url) =>
       discovery.describe(url).catch((thrown: unknown) => {
-        if (!(thrown instanceof CallError && thrown.code === Status.UNIMPLEMENTED)) throw thrown;
+        if (!lacksJoinService(thrown)) throw thrown;
         return describeMemberAt(url, this.securityFor(url));
       });
     const options = { peerURLs: this.#peerURLs, voters, leavesOnStop, onFound };

@@ -1,3 +1,4 @@
+import { CallError } from '../http2/client.js';
 import { asError } from '../lib/errors.js';
 import { type AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
@@ -59,6 +60,11 @@ export async function describeReplica(
     throw new Error('the response has no id or no peer URL');
   }
   return replica;
+}
+
+/** Whether `describeReplica` has failed because it has reached a member of a static cluster. */
+export function lacksJoinService(thrown: unknown): boolean {
+  return thrown instanceof CallError && thrown.code === Status.UNIMPLEMENTED;
 }
 
 /** The answer of a member that has data, also one without the service Join. Rejects otherwise. */
