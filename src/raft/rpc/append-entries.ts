@@ -174,8 +174,9 @@ function onAppendEntriesReply(
   }
 
   // The summary says nothing about entries that were appended after it.
-  if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex)
+  if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex) {
     progress.isLogCompared = true;
+  }
   progress.lastAckAt = raft.ports.clock.now();
   confirmRound(raft, progress, args.round);
   if (reply.success) {
