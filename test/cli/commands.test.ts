@@ -426,5 +426,5 @@ test('holder', async () => {
     'holder held': `host: ${host}\npid: ${pid}\nsince: ${since?.toISOString()}\ntoken: ${token}\nlease: ${lease.id}\n`,
     'holder held -w json': `${JSON.stringify({ host, pid, since, token, lease: lease.id })}\n`,
   });
-  await assertFails({ 'holder free': [1, /nobody holds free/] });
+  await assertFails({ 'holder free': [1, /nobody holds free.* free\/TICK/] });
 });

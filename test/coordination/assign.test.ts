@@ -239,3 +239,26 @@ test('assignments with one item each go to different replicas', async () => {
   const sizes = counts.map(({ size }) => size);
   assert.ok(sizes.every((size) => size >= 5) && sizes.reduce((a, b) => a + b) === 30, sizes.join());
 });
+
+for (const stuck of [[], ['t0']]) {
+  test(`a lost lease that outlives an outage blocks only stuck items: ${stuck.length}`, async () => {
+    const { clock, cluster, owners, start, run } = replicas((item) =>
+      stuck.includes(item) ? 60_000 : 0,
+    );
+    const all = [start(itemsUpTo(20))];
+    // A new leader extends all leases.
+    clock.onStep = () => undefined;
+    await run(500);
+    const before = new Map(owners);
+    for (const { channel } of all) channel.fate = () => 'noLeader';
+    await run(12_000);
+    for (const { channel } of all) channel.fate = () => 'done';
+    await run(2_000);
+    const waiting = itemsUpTo(20).filter((item) => owners.get(item)?.signal.aborted !== false);
+    assert.deepEqual([waiting, cluster.leases.size], [stuck, 1 + stuck.length]);
+    for (const item of stuck) {
+      const holder = await all[0]?.coordinator.holder(`a/${item}`);
+      assert.equal(holder?.token, before.get(item)?.token);
+    }
+  });
+}

@@ -60,13 +60,15 @@ test('deploys hand a tick over at once, and use none of its attempts', async () 
 });
 
 test('a deploy uses no attempt of work that outlasts closeGraceMs', async () => {
-  const { clock, done, start } = replicas({ maxAttempts: 1 });
+  const { clock, log, done, start } = replicas({ maxAttempts: 1 });
   const { coordinator } = start(never);
   await clock.run(MINUTE_MS);
   void coordinator.close();
   start();
   await clock.run(6_000);
   assert.deepEqual(done, [1]);
+  const holds = log.lines.map((line) => line['holds']);
+  assert.deepEqual(holds, [['j', `j/${minute(1).toISOString()}`]]);
 });
 
 test('a tick that crashes its process is given up, reported once, and can be retried', async () => {
@@ -90,6 +92,11 @@ test('a tick that crashes its process is given up, reported once, and can be ret
   assert.equal(errors.filter((code) => code === 'COORDINATION_GAVE_UP').length, 1);
   const ticks = log.with('gave up a tick').map((line) => line['tick']);
   assert.deepEqual(ticks, [minute(1)]);
+  const crashes = log.with('an attempt of a tick has reported no result');
+  assert.deepEqual(
+    crashes.map((line) => [line['tick'], line['attempt']]),
+    [1, 2, 3, 4].map((attempt) => [minute(1), attempt]),
+  );
   const error = 'its process has ended or has lost its lease';
   const failed = [{ tick: minute(1), attempts: 5, isRunning: false, error }];
   assert.deepEqual(await latest.status(), { pending: [], failed });
@@ -447,4 +454,39 @@ test('a backoffMs above the limit of the doubling is not shortened', async () =>
   assert.deepEqual(begun, [1]);
   await clock.run(1.5 * MINUTE_MS);
   assert.deepEqual(begun, [1, 1]);
+});
+
+test('an attempt that has failed or was handed over is not logged as a crash', async () => {
+  const { clock, log, begun, start, takes } = replicas();
+  const { job } = start((run) => (run.attempt === 1 ? fail() : takes(20_000)(run)));
+  await clock.run(MINUTE_MS + 15_000);
+  await job.close();
+  start();
+  await clock.run(20_000);
+  assert.deepEqual(begun, [1, 1, 1]);
+  assert.deepEqual(log.with('an attempt of a tick has reported no result'), []);
+});
+
+test('retry() rejects a time that is neither on the schedule nor a failed tick', async () => {
+  const { clock, begun, start } = replicas({ maxAttempts: 1 });
+  const old = start(({ tick }) => tick > minute(1) || fail());
+  await clock.run(2 * MINUTE_MS);
+  await assert.rejects(old.job.retry(minute(1.5)), /is not on the schedule of job j/);
+  await old.job.retry(minute(2));
+  await clock.run(1_000);
+  await old.job.close();
+  await start(undefined, { schedule: every(HOUR_MS) }).job.retry(minute(1));
+  await clock.run(5_000);
+  assert.deepEqual(begun, [1, 2, 2, 1]);
+});
+
+test('a tick that becomes due while a single host waits after a restore runs', async () => {
+  const { clock, cluster, log, done, start, outage } = replicas();
+  await outage(120 * MINUTE_MS - 7_000);
+  cluster.revision += 1_000_000_000;
+  const { job } = start();
+  await clock.run(5_000);
+  assert.deepEqual([done, (await job.status()).failed.length], [[120], 100]);
+  const [line] = log.with('gave up a tick');
+  assert.match(String(line?.err), /to 1970-01-01T01:59:59.000Z, of which .* only the first 100/);
 });

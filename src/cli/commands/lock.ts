@@ -113,7 +113,12 @@ export const holder = defineCommand({
   async run({ args: [name = ''], globals }) {
     const never = new AbortController().signal;
     const found = await withCoordinator(globals, never, (coordinator) => coordinator.holder(name));
-    if (found === undefined) throw commandError(`nobody holds ${name}`);
+    if (found === undefined) {
+      throw commandError(
+        `nobody holds ${name}. If it is a job or an assignment, ask for ${name}/TICK ` +
+          `(a time such as 2030-01-31T03:00:00.000Z) or ${name}/ITEM`,
+      );
+    }
     const { host, pid, since, token, lease } = found;
     const fields = Object.entries({ host, pid, since: since?.toISOString(), token, lease }).filter(
       ([, value]) => value !== undefined,

@@ -1,12 +1,12 @@
-import { opDelete, opPut, opTxn } from '../../client/messages.js';
+import { compare, opDelete, opPut, opTxn } from '../../client/messages.js';
 import { Condition } from '../../lib/condition.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { checkArgument, checkOptions } from '../arguments.js';
 import { text } from '../codecs.js';
-import { type Context, type Operation, untilClosed } from '../context.js';
+import { type Context, type Operation, run, untilClosed } from '../context.js';
 import { badArgument, CoordinationError, leaseLost } from '../errors.js';
-import type { Lease } from '../lease.js';
+import { type Lease, revoke } from '../lease.js';
 import type { Entry } from '../types.js';
 import { isCreatedAt } from '../values.js';
 import { isLabel, labelOf, type Operations } from './holder.js';
@@ -249,6 +249,7 @@ class Session {
     await this.#keys.close();
     if (closed.aborted) await closing;
     else if (isRefused) throw watchEnded.reason;
+    else void this.#releaseAfterLoss();
   }
 
   wake(): void {
@@ -272,6 +273,33 @@ class Session {
       while (!owned.isStopped) await this.#changed.wait();
     }
     await this.#lease.close();
+  }
+
+  /**
+   * A lost lease can still exist after an outage, because a new leader extends all leases. This
+   * waits for the cluster, and releases each item when its own work has ended. Never rejects.
+   */
+  async #releaseAfterLoss(): Promise<void> {
+    const context = this.#context;
+    const { id, leaseId } = this.#lease;
+    const release = (key: string) =>
+      opTxn({ compare: [compare(key, 'lease', '=', leaseId)], success: [opDelete(key)] });
+    const releaseAll = async (operation: Operation): Promise<void> => {
+      await writeAll(context, operation, [release(this.#replicaPrefix + id)]);
+      let held = [...this.#owned];
+      while (held.some(([, { isStopped }]) => !isStopped)) {
+        const stopped = held.filter(([, { isStopped }]) => isStopped);
+        held = held.filter(([, { isStopped }]) => !isStopped);
+        const releases = stopped.map(([item]) => release(this.#itemPrefix + item));
+        if (releases.length === 0) await this.#changed.wait();
+        else await writeAll(context, operation, releases);
+      }
+      operation.signal.throwIfAborted();
+      await revoke(context, leaseId);
+    };
+    const call = { signal: this.#settings.closed, timeoutMs: Infinity };
+    // After a failure, the keys end when the lease expires.
+    await run(context, call, releaseAll).catch(() => undefined);
   }
 
   /** Compares the keys with the share of this replica after each change. Ends only by throwing. */

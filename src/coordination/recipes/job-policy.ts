@@ -65,6 +65,11 @@ function tickAfter(schedule: Schedule, time: number): number {
   );
 }
 
+/** Always false for a schedule that counts from the previous tick. */
+export function isOnSchedule(schedule: Schedule, time: number): boolean {
+  return tickAfter(schedule, time - 1) === time;
+}
+
 /** The first tick that has not begun. */
 export function nextTick(schedule: Schedule, { lastTick, time }: Position): number {
   const tick = tickAfter(schedule, lastTick);

@@ -75,10 +75,14 @@ export class Attempt {
 
   /** Returns a function that records the result. Never rejects. */
   async #work(): Promise<() => Promise<void>> {
-    const { context, keys, closed, onFailure } = this.settings;
+    const { context, name, keys, closed, onFailure } = this.settings;
     const release = { compare: [this.#isOwn()], success: [opDelete(this.#runKey)] };
     const stop = new AbortController();
+    // Names the tick in the log if its work outlasts closeGraceMs.
+    const over = new AbortController();
+    context.closing.waitFor({ name: tickKey(`${name}/`, this.tick) }, over.signal);
     const removeListeners = [
+      onAbort(this.lease.signal, () => over.abort(null)),
       onAbort(this.lease.signal, () => this.#lost.abort(this.lease.signal.reason)),
       onAnyAbort([this.#lost.signal, closed], ({ reason }) => stop.abort(reason)),
       // Does not wait for the work, because the process may be killed before that has stopped.
@@ -101,6 +105,7 @@ export class Attempt {
       const update = opTxn(this.#update(this.attempt, this.handovers, shortText(error.message)));
       return () => this.#writeOnce({ ...release, success: [update, ...release.success] });
     } finally {
+      over.abort(null);
       for (const removeListener of removeListeners) removeListener();
     }
   }
@@ -125,7 +130,8 @@ export class Attempt {
 
   /** Does not bring back a tick that is done, or whose key an operator has deleted. */
   #update(attempts: number, handovers: number, error?: string): Txn {
-    const record = { attempts, handovers, writer: this.lease.id, error };
+    const isHandedOver = handovers > this.handovers;
+    const record = { attempts, handovers, isHandedOver, writer: this.lease.id, error };
     return {
       compare: [this.#isOwn(), compare(this.#tickKey, 'createRevision', '>', 0)],
       success: [putRecord(this.settings.keys.ticks, this.tick, record)],

@@ -63,6 +63,8 @@ export class JobRunner {
   #quietUntil = -Infinity;
   /** When the wait for other hosts ends. Undefined if there are others. */
   #aloneUntil: number | undefined;
+  /** When this replica saw a restore during that wait. Later ticks cannot have run before it. */
+  #restoreSeenAt: number | undefined;
   /** Ends the wait of the current round. */
   #woken = new AbortController();
 
@@ -72,6 +74,7 @@ export class JobRunner {
   async takePart(lease: Lease): Promise<void> {
     const { context, keys, closed, onFailure } = this.settings;
     this.#aloneUntil = undefined;
+    this.#restoreSeenAt = undefined;
     // A reading that this replica no longer renews would hold back the agreed time.
     const withdrawClock = async ({ repeatable }: Operation): Promise<void> => {
       await context.client.del(keys.clocks + lease.id, {}, repeatable);
@@ -124,6 +127,9 @@ export class JobRunner {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
+    // With other hosts, the clock of this one is not trusted.
+    const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
+    this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
     const step = time === undefined ? null : this.#chooseStep(state, time, now);
     if (step !== null) return this.#takeStep(operation, lease, state, step);
@@ -165,15 +171,24 @@ export class JobRunner {
     }
   }
 
+  /** The latest time that this replica has seen in the cursor. */
+  #reached({ createRevision, time }: NonNullable<JobState['cursor']>): number {
+    const last = this.#lastCursor;
+    return last?.createRevision === createRevision ? Math.max(last.time, time) : time;
+  }
+
+  #isRestored(state: JobState, now: number): boolean {
+    const { cursor } = state;
+    if (cursor === undefined) return false;
+    return cursor.time < this.#reached(cursor) || predatesRestore(cursor, state, now);
+  }
+
   #chooseStep(state: JobState, time: number, now: number): Step | null {
     const { settings } = this;
     const { cursor, ticks } = state;
-    if (cursor !== undefined) {
-      const last = this.#lastCursor;
-      const reached = last?.createRevision === cursor.createRevision ? last.time : cursor.time;
-      if (cursor.time < reached || predatesRestore(cursor, state, Math.max(now, time))) {
-        return restoreStep(settings, state, cursor, Math.max(time, cursor.time, reached));
-      }
+    if (cursor !== undefined && this.#isRestored(state, Math.max(now, time))) {
+      const restoredAt = Math.min(time, this.#restoreSeenAt ?? time);
+      return restoreStep(settings, state, cursor, Math.max(restoredAt, this.#reached(cursor)));
     }
     this.#lastCursor = cursor;
     this.#warnIfLate(state, time, now);
@@ -219,9 +234,11 @@ export class JobRunner {
         deletions: [opDelete(tickKey(keys.ticks, step.tick))],
       });
     } else if (step.kind === 'restore') {
+      const range = describeRange(step.ticks[0] ?? step.cursor.time, step.cursor.time);
+      const limit = `, of which status() lists only the first ${MAX_FAILED_TICKS}`;
       await this.#giveUp(operation, lease, state, step, {
         ticks: step.ticks,
-        what: describeRange(step.ticks[0] ?? step.cursor.time, step.cursor.time),
+        what: step.ticks.length < MAX_FAILED_TICKS ? range : range + limit,
         error: RESTORED,
         deletions: [deleteAll(keys.ticks), deleteAll(keys.runs)],
       });
@@ -236,15 +253,19 @@ export class JobRunner {
   }
 
   async #begin(lease: Lease, state: JobState, step: Step & { kind: 'begin' }): Promise<void> {
-    const { context, keys } = this.settings;
+    const { context, keys, name } = this.settings;
     const runKey = tickKey(keys.runs, step.tick);
-    const handovers = state.ticks.get(step.tick)?.handovers ?? 0;
+    const { attempts = 0, handovers = 0, isHandedOver, error } = state.ticks.get(step.tick) ?? {};
     const writes = [
       putRecord(keys.ticks, step.tick, { attempts: step.attempt, handovers, writer: lease.id }),
       opPut(runKey, labelOf(context), { lease: lease.leaseId }),
     ];
     const { witness } = await this.#commit(lease, state, step, writes, runKey);
     if (witness?.lease !== lease.leaseId) return;
+    if (attempts > 0 && error === undefined && isHandedOver !== true) {
+      const fields = { job: name, tick: dateOf(step.tick), attempt: attempts, reason: NO_RESULT };
+      context.logger.warn(fields, 'an attempt of a tick has reported no result');
+    }
     const token = witness.createRevision;
     const attempt = new Attempt(this.settings, lease, step.tick, step.attempt, handovers, token);
     this.#attempts.add(attempt);

@@ -49,6 +49,8 @@ export interface TickRecord {
   readonly attempts: number;
   /** The attempts that were handed over by `close()`, and are not in `attempts`. */
   readonly handovers?: number | undefined;
+  /** The last attempt was handed over, so it has no result and has not crashed. */
+  readonly isHandedOver?: boolean | undefined;
   /** The lease of the replica that has written the record. */
   readonly writer: string;
   /** Why the last attempt has failed. Absent if it has not reported a result. */

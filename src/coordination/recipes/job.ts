@@ -7,7 +7,7 @@ import { type Context, type Operation, run, untilClosed } from '../context.js';
 import { badArgument } from '../errors.js';
 import type { Call } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import { dueTicks, type Schedule } from './job-policy.js';
+import { dueTicks, isOnSchedule, type Schedule } from './job-policy.js';
 import type { JobRun } from './job-run.js';
 import { JobRunner, type JobSettings } from './job-runner.js';
 import { JobKeys, putRecord, tickKey } from './job-state.js';
@@ -188,7 +188,8 @@ export class Job implements AsyncDisposable {
    * Makes a past tick pending again, with all its attempts: one that was given up, skipped or done.
    * Does not wait for the work, and has no effect on a tick that is pending.
    *
-   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that is still ahead
+   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that is still ahead,
+   *   and for a time that is neither on the schedule nor a failed tick
    */
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);
@@ -207,10 +208,17 @@ export class Job implements AsyncDisposable {
   }
 
   async #retry(operation: Operation, tick: number): Promise<void> {
-    const { context, keys, name } = this.#settings;
-    const { cursor } = await keys.readState(context, operation);
+    const { context, keys, name, schedule } = this.#settings;
+    const { cursor, ticks } = await keys.readState(context, operation);
     if (cursor === undefined || tick > cursor.time) {
       throw badArgument(`job ${name} has not reached tick ${dateOf(tick).toISOString()} yet`);
+    }
+    const isKnown = ticks.has(tick) || (await keys.readFailed(context, operation)).has(tick);
+    if (!isKnown && !isOnSchedule(schedule, tick)) {
+      throw badArgument(
+        `${dateOf(tick).toISOString()} is not on the schedule of job ${name}: ` +
+          'pass a time that the schedule returns, or a failed tick from status()',
+      );
     }
     const record = putRecord(keys.ticks, tick, { attempts: 0, writer: '' });
     const txn = {
