@@ -32,9 +32,9 @@ const ENDS: readonly number[] = [
   Status.PERMISSION_DENIED,
 ];
 /** What a member logs as an error when a peer lies in a well-formed message. */
-const LIES = /^(ignored a command|the disk of a peer has lost)/;
-/** The one lie that stops a member: its own leader replaces a committed entry. */
-const BROKEN_INVARIANT = /conflicts with the leader's, but everything through/;
+const LIES = /^ignored a command|has lost (log )?entries|has diverged|found data inconsistency/;
+/** The one lie that stops a member: its only leader keeps contradicting its log. */
+const DIVERGED = /has diverged from the log of member/;
 
 /**
  * Starts a real member for each seed, as leader or as follower. A peer sends random and damaged
@@ -74,7 +74,7 @@ export class PeersTarget {
       'all is applied',
       () => member.isStopped || member.consensus.lastApplied === member.consensus.commitIndex,
     );
-    const unexpected = failures.filter(({ message }) => !BROKEN_INVARIANT.test(message));
+    const unexpected = failures.filter(({ message }) => !DIVERGED.test(message));
     assert.deepEqual(unexpected, [], 'the member has stopped');
     const errors = lines.filter(({ level, message }) => level === 'error' && !LIES.test(message));
     assert.deepEqual(errors, [], 'the member logged an error');
