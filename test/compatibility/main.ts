@@ -6,6 +6,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { mock } from 'node:test';
 import { gzipSync } from 'node:zlib';
+import type { Client } from '../../src/client/client.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { VERSION } from '../../src/lib/version.js';
 import { Member } from '../../src/member/member.js';
@@ -16,7 +17,15 @@ import {
   ClusterService,
   MaintenanceService,
 } from '../../src/rpc/generated/etcdserverpb.js';
-import { LeaseCheckpoints, SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
+import {
+  LeaseCheckpoints,
+  SetTimeline,
+  SetVoterCount,
+} from '../../src/rpc/generated/raftkv.commands.js';
+import {
+  RestoreRequest_Step as Step,
+  RestoreService,
+} from '../../src/rpc/generated/raftkv.status.js';
 import type { Server } from '../../src/server/server.js';
 import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
 import { write } from '../member/support.js';
@@ -44,12 +53,15 @@ const m1 = await found();
 const m2 = await add('m2', ['m1', 'm2']);
 const m3 = await add('m3', ['m1', 'm2', 'm3']);
 await recorder.sendPeerRequests();
+await restoreOwnBackup(1n, Step.FINISH);
 // From here on, the key space of m1 on disk does not change: the rest is the tail of its log.
 const { applier } = Member.inspect(m1.member);
 await applier.flush();
 const noFlush = mock.method(applier, 'flush', () => Promise.resolve());
 const flushedIndex = m1.member.consensus.lastApplied;
 await fill(clientOf(m3), 'tail/');
+// A restore that finishes would write the key space.
+await restoreOwnBackup(2n, Step.CANCEL);
 await proposeOwnCommands();
 await moveLeader(m1, m3);
 await moveLeader(m3, m1);
@@ -101,6 +113,23 @@ async function add(name: string, all: readonly string[]): Promise<Server> {
   return server;
 }
 
+async function takeBackup(client: Client): Promise<Buffer> {
+  const chunks: Buffer[] = [];
+  await client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => {
+    chunks.push(Buffer.from(blob));
+  });
+  return Buffer.concat(chunks);
+}
+
+async function restoreOwnBackup(id: bigint, lastStep: Step): Promise<void> {
+  const client = clientOf(m3);
+  const data = await takeBackup(client);
+  await client.call(RestoreService.Restore, { id, step: Step.BEGIN, sizeBytes: data.length });
+  await client.call(RestoreService.Upload, { id, step: Step.UPLOAD, data });
+  await client.call(RestoreService.Restore, { id, step: lastStep });
+  await m1.member.linearizableRead();
+}
+
 /** The commands that no client can ask for. */
 async function proposeOwnCommands(): Promise<void> {
   const { member } = m1;
@@ -116,6 +145,7 @@ async function proposeOwnCommands(): Promise<void> {
   await write(member, CommandKind.leaseCheckpoint, request);
   // The first one is part of the snapshot. This one must have no effect.
   await write(member, CommandKind.setTimeline, SetTimeline.encode({ id: 1n }));
+  await write(member, CommandKind.setVoterCount, SetVoterCount.encode({ voters: 1 }));
 }
 
 async function moveLeader(from: Server, to: Server): Promise<void> {
@@ -132,6 +162,8 @@ async function shrink(): Promise<void> {
   await clientOf(m1).call(ClusterService.MemberRemove, { ID: m3.member.memberId });
   const management = { isTemporary: false, isStopping: false };
   await m1.member.membership.change({ kind: 'announce', id, management });
+  await m1.member.membership.change({ kind: 'moveVotes', voters: [m1.member.memberId] });
+  await m1.member.membership.change({ kind: 'promote', id });
   await m1.member.membership.change({ kind: 'demote', id });
 }
 
@@ -167,15 +199,12 @@ async function save(): Promise<void> {
   noFlush.mock.restore();
 
   const root = clientOf(m1, ROOT);
-  const chunks: Buffer[] = [];
-  await root.receive(MaintenanceService.Snapshot, {}, ({ blob }) => {
-    chunks.push(Buffer.from(blob));
-  });
+  const backup = await takeBackup(root);
   const expected: Expected = {
     data: await describeData(root),
     cluster: describeCluster(m1.member),
   };
-  writeFileSync(files.backup, gzipSync(Buffer.concat(chunks)));
+  writeFileSync(files.backup, gzipSync(backup));
   writeFileSync(files.expected, `${JSON.stringify(expected, null, 2)}\n`);
   writeFileSync(files.messages, `${messages.join('\n')}\n`);
   writeFileSync(files.schema, `${schemaLines().join('\n')}\n`);
