@@ -1,6 +1,13 @@
 import type { Clock } from '../lib/clock.js';
 import { MemberError } from '../member/errors.js';
-import { type Discovery, hasCluster, type MemberAnswer, survey } from './survey.js';
+import {
+  type Answer,
+  type Discovery,
+  hasCluster,
+  listOf,
+  type MemberAnswer,
+  survey,
+} from './survey.js';
 
 const PAUSE_MS = 500;
 
@@ -38,15 +45,25 @@ export async function awaitReplacement(error: Error, parts: UnusableDataParts): 
     memberId === null
       ? members.some((member) => member.name === name && member.id !== leaderId)
       : members.some(({ id }) => id === memberId) || removedIds.includes(memberId);
-  // The others may still follow the last process of this replica. But a leader that answers with
-  // its id is the original of which this replica is a copy.
-  const hasOtherLeader = ({ id, leaderId, cluster }: MemberAnswer): boolean =>
-    cluster.members.some((member) => member.id === leaderId) &&
-    (leaderId !== memberId || leaderId === id);
+  const hasLeader = async (answers: readonly Answer[]): Promise<boolean> => {
+    const members = answers.filter(hasCluster).filter(isOwnCluster);
+    if (members.some(isLeader)) return true;
+    // A follower may name a leader that has just failed, so the leader itself must answer.
+    const urls = members.flatMap(
+      ({ leaderId, cluster }) => cluster.members.find(({ id }) => id === leaderId)?.peerURLs ?? [],
+    );
+    const leaders = await survey(
+      listOf(urls, (url) => discovery.describe(url)),
+      0n,
+    );
+    return leaders.answers.filter(hasCluster).filter(isOwnCluster).some(isLeader);
+  };
   for (; ; await clock.sleep(PAUSE_MS, signal)) {
     const { answers, withOwnId, gaps } = await survey(discovery, memberId ?? 0n);
+    // The leader may be the original of which this replica is a copy.
+    const isReplaceable = await hasLeader([...answers, ...withOwnId]);
     signal?.throwIfAborted();
-    if ([...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster).some(hasOtherLeader)) {
+    if (isReplaceable) {
       const text = 'the data of this member are damaged, and the others have a leader';
       return isDamaged ? new MemberError('MEMBER_DATA_LOST', text, { cause: error }) : error;
     }
@@ -55,4 +72,8 @@ export async function awaitReplacement(error: Error, parts: UnusableDataParts): 
     const problem = isDamaged ? 'its data are damaged' : 'its data were refused';
     onWait(`${problem}, and stay until the replicas in --join have a leader: ${error.message}`);
   }
+}
+
+function isLeader({ id, leaderId }: Answer): boolean {
+  return leaderId === id;
 }

@@ -62,7 +62,14 @@ class Application extends Machine {
       { clock, random },
     );
     const process = { host: this.name, pid: 1, unixMs: () => scheduler.nowMs };
-    this.#coordinator = createCoordinator({ client, clock, random, process, ownsClient: true });
+    this.#coordinator = createCoordinator({
+      client,
+      clock,
+      random,
+      process,
+      logger: silentLogger,
+      ownsClient: true,
+    });
   }
 
   async run(): Promise<void> {
