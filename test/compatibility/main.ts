@@ -6,7 +6,7 @@ import { tmpdir } from 'node:os';
 import { basename, join } from 'node:path';
 import { mock } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import type { Client } from '../../src/client/client.js';
+import type { RemoteClient } from '../../src/client/remote-client.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { VERSION } from '../../src/lib/version.js';
 import { Member } from '../../src/member/member.js';
@@ -113,7 +113,7 @@ async function add(name: string, all: readonly string[]): Promise<Server> {
   return server;
 }
 
-async function takeBackup(client: Client): Promise<Buffer> {
+async function takeBackup(client: RemoteClient): Promise<Buffer> {
   const chunks: Buffer[] = [];
   await client.receive(MaintenanceService.Snapshot, {}, ({ blob }) => {
     chunks.push(Buffer.from(blob));
