@@ -127,7 +127,9 @@ scenario(
     const files = filesOf(log);
 
     for (const replica of [damaged, second]) replicas.start(replica);
-    await damaged.logs(/stay until the replicas in --join have a leader.*acknowledged writes would be lost/);
+    await damaged.logs(
+      /stay until the replicas in --join have a leader.*acknowledged writes would be lost/,
+    );
     assert.equal((await damaged.probe('/livez')).status, 200);
     assert.deepEqual(filesOf(log), files);
 
