@@ -1,4 +1,4 @@
-# Runs .ci/run, which also runs on your own machine. It tests the upgrade from the first release,
+# Runs .ci/run, which also runs on your own machine. It tests the upgrade from the last release,
 # and the last step that from the last one.
 name: CI
 

@@ -2,6 +2,7 @@ import { chooseBeginning } from '../backup/restore/offers.js';
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId } from '../lib/ids.js';
+import { UPGRADE_THROUGH_BRIDGE } from '../lib/version.js';
 import { requireUpToDate } from '../member/command-version.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 import { assumeHealthy, wantedVoters } from '../member/membership/wanted-voters.js';
@@ -79,7 +80,16 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): Decision {
     );
   }
   for (const { cluster } of led) requireUpToDate(cluster.commandVersion);
+  if (led.some(leadsOutdatedCluster)) {
+    return wait(`the cluster has a member of raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
+  }
   return { kind: 'request', members: led };
+}
+
+/** When all members have started, only one of 0.2.0 keeps the command version from rising. */
+function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
+  const haveAllStarted = cluster.members.every(({ name }) => name !== '');
+  return id === leaderId && haveAllStarted && cluster.commandVersion === FIRST_COMMAND_VERSION;
 }
 
 function whyLeaderless(members: readonly MemberAnswer[]): string {
@@ -102,7 +112,7 @@ function whyLeaderless(members: readonly MemberAnswer[]): string {
   );
 }
 
-/** A member of 0.2.0, and one that has no log yet, tell only their list of members. */
+/** A member that has no log yet reports only its member list. */
 function configurationOf({ configuration, cluster }: MemberAnswer): Configuration {
   if (configuration?.voters.length) return configurationFrom(configuration);
   const voters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
@@ -208,7 +218,7 @@ function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>
     peerURLs,
     clientURLs: [],
     isLearner: false,
-    // A member of 0.2.0 would otherwise run version 1 until all have started.
+    // Initial members that run 0.3.0 begin with this value too.
     commandVersion: FIRST_COMMAND_VERSION,
     management: { isTemporary: true, isStopping: false },
   };

@@ -64,7 +64,7 @@ export function describeMember(member: ReplicaMember, peerURLs: readonly string[
 
 /**
  * Adds a replica that asks for it, if it answers at its URLs as a member has to. This finds an
- * advertised URL that is wrong, and one that a stranger has sent on a connection of 0.2.0.
+ * advertised URL that is wrong.
  */
 export async function admitReplica(
   member: ReplicaMember,

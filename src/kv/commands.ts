@@ -52,9 +52,6 @@ export const LEASE_OWNER_VERSION = 5;
 /** From this version on, the cluster records the zone and the `--voters` of each member. */
 export const SETTINGS_VERSION = 5;
 
-/** From this version on, all members understand joint changes of the voters. */
-export const JOINT_CHANGE_VERSION = 5;
-
 /** From this version on, all members know the alarm DIVERGED. */
 export const DIVERGED_ALARM_VERSION = 5;
 

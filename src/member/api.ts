@@ -73,7 +73,7 @@ export interface MemberApi {
   describeMembers(): Promise<readonly DescribedMember[]>;
   /**
    * The result of a health check of the leader that is a few election timeouts old at most.
-   * Undefined if there is no leader, it does not answer, or it runs 0.2.0.
+   * Undefined if there is no leader, or it does not answer.
    */
   recentHealth(): Promise<ClusterHealth | undefined>;
   /** What a repair of the cluster with the data of this member would do, or why it must not. */

@@ -1,4 +1,5 @@
 import { COMMAND_VERSION, FIRST_COMMAND_VERSION } from '../kv/commands.js';
+import type { MemberRecord } from '../kv/members.js';
 import { MemberError } from './errors.js';
 
 /**
@@ -19,8 +20,8 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 }
 
 /**
- * Like `requireUpToDate`, and also refuses a version that is too old. A member of 0.2.0 has version
- * 1 until it has received the data of its cluster, and until all initial members have started.
+ * Like `requireUpToDate`, and also refuses a version that is too old. Data of 0.2.0 have version 1
+ * until the member has received the data of its cluster, and all initial members have started.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */
@@ -31,7 +32,15 @@ export function requireSupported(used: number, understood?: number): void {
     'MEMBER_CLUSTER_OUTDATED',
     `the cluster uses commands of version ${used}, this build needs at least version ` +
       `${FIRST_COMMAND_VERSION}: start this member with raftkv 0.2.0, and start or remove the ` +
-      'members that have never run. Upgrade when raftkv_command_version in its /metrics is ' +
-      `${FIRST_COMMAND_VERSION}. Its data are intact`,
+      'members that have never run. Upgrade to 0.3.0 when raftkv_command_version in its ' +
+      `/metrics is ${FIRST_COMMAND_VERSION}. Its data are intact`,
   );
+}
+
+/**
+ * Whether the member last ran release 0.2.0. The version of the cluster does not tell, because a
+ * new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
+ */
+export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
+  return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;
 }

@@ -437,11 +437,6 @@ export class Member implements MemberApi {
     return this.#parts.selfManagement.hasLeft;
   }
 
-  /** See `RaftNode.compactLog`. */
-  compactLog(): void {
-    this.#parts.node.compactLog();
-  }
-
   /** For `beforeStart`. Rejects with InconsistentError if a peer has other data. */
   compareWithPeers(): Promise<void> {
     return this.#parts.corruption.checkBeforeStart();

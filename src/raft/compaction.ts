@@ -22,18 +22,9 @@ const PART_KEPT_ON_DISK = 1 / 64;
 /** Starts a compaction when the log has grown enough since the last one (§7). */
 export function compactIfDue(raft: Raft): void {
   if (raft.isCompacting || raft.neededSnapshot !== null) return;
-  if (isDueOnDisk(raft) || isDueInMemory(raft)) startCompaction(raft, diskTarget);
-}
-
-/** Starts a compaction after which the disk keeps no applied entry, unless one is under way. */
-export function compactApplied(raft: Raft): void {
-  if (raft.isCompacting || raft.neededSnapshot !== null) return;
-  startCompaction(raft, ({ lastApplied }, persistedIndex) => Math.min(lastApplied, persistedIndex));
-}
-
-function startCompaction(raft: Raft, target: typeof diskTarget): void {
+  if (!isDueOnDisk(raft) && !isDueInMemory(raft)) return;
   raft.isCompacting = true;
-  raft.spawn(() => compact(raft, target));
+  raft.spawn(() => compact(raft));
 }
 
 function isDueOnDisk({ log, disk, lastApplied, options }: Raft): boolean {
@@ -60,24 +51,20 @@ function isDueInMemory(raft: Raft): boolean {
 }
 
 /** The state machine first makes the entries durable that the log is about to delete. */
-async function compact(raft: Raft, target: typeof diskTarget): Promise<void> {
+async function compact(raft: Raft): Promise<void> {
   const persisted = await raft.ports.stateMachine.persist();
   if (raft.stopped) return;
   // A snapshot that is being installed restarts the log, and the state machine may be at the new
   // position already.
-  if (!raft.pendingInstall) await cutLog(raft, persisted.index, target);
+  if (!raft.pendingInstall) await cutLog(raft, persisted.index);
   raft.isCompacting = false;
 }
 
 /** Deletes entries in memory at once, and on disk after all earlier writes. */
-async function cutLog(
-  raft: Raft,
-  persistedIndex: LogIndex,
-  target: typeof diskTarget,
-): Promise<void> {
+async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   const { log, disk } = raft;
   if (isDueInMemory(raft)) log.compact(log.markerAt(compactionTarget(raft, persistedIndex)));
-  const index = target(raft, persistedIndex);
+  const index = diskTarget(raft, persistedIndex);
   // A snapshot was installed meanwhile, or only the log in memory was due.
   if (index <= disk.markerIndex) return;
   const unneeded = Math.min(index, raft.replicatedIndex, ...neededByPeers(raft));

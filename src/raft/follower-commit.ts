@@ -29,8 +29,7 @@ export function announceableIndex(leader: State, peer: MemberId, progress: Progr
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
   // Reads wait for what was announced. So it is announced only to a peer that gains by it.
-  const isUseful = progress.isAwaitingCommit && progress.hasFollowerCommit;
-  if (isChanging || !isUseful || progress.mode !== 'replicate') return 0;
+  if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
   // Only entries that were sent to the peer, so that one which does not reply is not flooded.
   return Math.min(disk.savedIndex, progress.nextIndex - 1);

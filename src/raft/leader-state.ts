@@ -71,8 +71,6 @@ export class Progress {
   awaitedCommitIndex: LogIndex = 0;
   /** Clients watch keys at the peer, according to its latest reply. */
   isWatched = false;
-  /** The peer has replied that it understands `leaderSavedIndex`. */
-  hasFollowerCommit = false;
   /**
    * The peer has accepted a LogSummary. A lost message resets it, because the next one may reach
    * another process with other data.

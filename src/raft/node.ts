@@ -1,5 +1,4 @@
 import { MalformedMessageError } from '../rpc/wire.js';
-import { compactApplied } from './compaction.js';
 import { onDivergedCluster } from './divergence.js';
 import { appendEmptyEntry } from './health.js';
 import { endTurn, runApplier, runElection, runHeartbeat } from './loops.js';
@@ -110,11 +109,6 @@ export class RaftNode {
    */
   onDivergedCluster(peer: MemberId): void {
     this.#raft.guard(() => onDivergedCluster(this.#raft, peer));
-  }
-
-  /** Removes the applied entries from the disk. After a restart, peers get a snapshot instead. */
-  compactLog(): void {
-    compactApplied(this.#raft);
   }
 
   /**

@@ -211,8 +211,6 @@ export interface IncarnationCheck {
   readonly hasLeader: boolean;
   /** The latest incarnation of `peer` that this member knows of. */
   latestOf(peer: MemberId): Incarnation | undefined;
-  /** Whether `peer` is in the static list of a new cluster, and has not started in it yet. */
-  isBootstrapping(peer: MemberId): boolean;
   /**
    * Called with what the peer has introduced itself with: its incarnation, the latest incarnation
    * of this member that it knows of, its timeline, and whether it has a leader. This member may

@@ -100,14 +100,7 @@ function discoveryOf(parts: IdentityParts, signal: AbortSignal): Discovery {
     const security = { tls: peerTls?.client, secret };
     return listOf(otherPeerUrls(config), (url) => describeStaticMember(url, security, signal));
   }
-  const discovery = replica.discovery(signal);
-  const describe: Discovery['describe'] = async (url) => {
-    const answer = await discovery.describe(url);
-    // Do not wait for the log to learn that the cluster has no members of 0.2.0.
-    secret?.upgrade.follow(() => answer.cluster?.commandVersion ?? 0);
-    return answer;
-  };
-  return { ...discovery, describe };
+  return replica.discovery(signal);
 }
 
 /**

@@ -83,7 +83,6 @@ export class PeerNetwork {
     this.#found = found;
     const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
     this.#member = member;
-    this.secret?.upgrade.follow(() => member.commandVersion);
     this.#tls ??= await openPeerTls(this.config, urls, this.logger);
     this.setPeers(peersOf(member));
   }

@@ -37,7 +37,6 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
-  void caughtUp.then(() => compactForLateMembers(running));
   const stopping = new AbortController();
   resources.add(() => stopping.abort());
   const ports = { clock: new SystemClock(), wallClock: Date.now, logger };
@@ -74,16 +73,6 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     );
   });
   return { services, ready, metrics, urls };
-}
-
-/**
- * An initial member that is still missing may start with 0.2.0, after this one was rolled back. It
- * must then get a snapshot: it would apply the beginning of the log with command version 1.
- */
-function compactForLateMembers({ member, peers }: Running): void {
-  const isLate = (id: bigint) =>
-    member.incarnations.isBootstrapping(id) && !peers.meters.of(id).isActive;
-  if (member.members().some(({ id }) => isLate(id))) member.compactLog();
 }
 
 /**

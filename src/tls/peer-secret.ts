@@ -1,15 +1,9 @@
 import type { Socket } from 'node:net';
+import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
+import { UPGRADE_THROUGH_BRIDGE } from '../lib/version.js';
 import { ask, read, send, withinTime } from '../net/handshake.js';
-import { protocolOf, START_BYTES, wrongAnswerReason } from '../net/protocols.js';
-import {
-  type ConnectionIds,
-  LEGACY_HELLO,
-  type OwnIds,
-  proveToListener,
-  Upgrade,
-  verifyCaller,
-} from './legacy-proof.js';
+import { CLOSED_AT_ONCE, protocolOf, START_BYTES, wrongAnswerReason } from '../net/protocols.js';
 import { type Loader, OpenConnections, reloading } from './reloading.js';
 import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
@@ -23,6 +17,8 @@ import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
 /** HTTP/2 connections begin with `PRI * HTTP/2.0`. */
 const HELLO = Buffer.from('RAFTKV/2');
+/** How a caller of release 0.2.0 begins if it has a secret. */
+const OUTDATED_HELLO = Buffer.from('RAFTKV/1');
 const OTHER_SECRET = Buffer.from('MISMATCH');
 const NO_SECRET = Buffer.from('NOSECRET');
 const NOT_SUPPORTED = Buffer.from(
@@ -30,7 +26,6 @@ const NOT_SUPPORTED = Buffer.from(
     'This is the peer port of raftkv. Clients use the client port.\n',
 );
 const SAME_FILE = 'give all members the same --peer-secret-file';
-const OUTDATED = 'it proves the secret as release 0.2.0 does, but all members use TLS; upgrade it';
 
 /** One secret, or two while it is being replaced. */
 export type Secrets = readonly [string] | readonly [string, string];
@@ -38,7 +33,6 @@ type Keys = readonly [SecretKey, ...SecretKey[]];
 
 /** The shared secret of a member. Two members connect if they have a secret in common. */
 export class PeerSecret {
-  readonly upgrade = new Upgrade();
   readonly #open: OpenConnections<Keys>;
 
   private constructor(
@@ -66,75 +60,59 @@ export class PeerSecret {
     return new PeerSecret(keys, isOptional, logger);
   }
 
-  /**
-   * The caller's side. Rejects with the reason.
-   *
-   * @param reconnect opens another connection, for a peer of 0.2.0, which closes the first one
-   */
-  async connect(
-    socket: Socket,
-    ids: ConnectionIds,
-    reconnect: () => Promise<Socket>,
-  ): Promise<Socket> {
+  /** The caller's side. Rejects with the reason. */
+  async connect(socket: Socket): Promise<Socket> {
     const keys = await this.keys();
     const [first, second = first] = keys;
-    const greet = async (): Promise<Buffer> => {
-      const answer = await ask(socket, Buffer.concat([HELLO, first.id, second.id]));
-      const known = [first.id, second.id, OTHER_SECRET, NO_SECRET];
-      if (known.some((one) => one.equals(answer))) return answer;
-      throw new Error(wrongAnswerReason(answer) ?? 'the peer is another program');
-    };
-    const answer = await withinTime(socket, greet).catch((thrown: unknown) => {
-      if (this.upgrade.isComplete) throw thrown;
-      return null;
-    });
-    const stream = answer ? socket : await reconnect();
-    return withinTime(stream, async () => {
-      const key = keys.find(({ id }) => answer?.equals(id));
-      if (key) return this.watch(await key.connect(stream), key);
-      if (answer?.equals(OTHER_SECRET)) {
+    return withinTime(socket, async () => {
+      const answer = await greet(socket, Buffer.concat([HELLO, first.id, second.id]));
+      const key = keys.find(({ id }) => answer.equals(id));
+      if (key) return this.watch(await key.connect(socket), key);
+      if (answer.equals(OTHER_SECRET)) {
         throw new Error(`the peer uses another secret; ${SAME_FILE}`);
       }
-      if (!answer && (await proveToListener(stream, first.secret, ids))) {
-        return this.watch(stream, first, true);
+      if (!answer.equals(NO_SECRET)) {
+        throw new Error(wrongAnswerReason(answer) ?? 'the peer is another program');
       }
-      if (this.isOptional) return stream;
+      if (this.isOptional) return socket;
       throw new Error('the peer has no --peer-secret-file');
     });
   }
 
-  /** Closes the connection when its secret is removed, or a legacy one after the upgrade. */
-  watch(stream: Socket, { secret }: SecretKey, isLegacy = false): Socket {
-    this.#open.add(stream, (keys) => {
-      if (isLegacy && this.upgrade.isComplete) return OUTDATED;
-      return keys.some((key) => key.secret === secret) ? null : 'its secret was removed';
-    });
+  /** Closes the connection when its secret is removed. */
+  watch(stream: Socket, { secret }: SecretKey): Socket {
+    this.#open.add(stream, (keys) =>
+      keys.some((key) => key.secret === secret) ? null : 'its secret was removed',
+    );
     return stream;
   }
 }
 
+/** Release 0.2.0 closes a connection that begins with the greeting, and logs a wrong reason. */
+async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
+  try {
+    return await ask(socket, greeting);
+  } catch (thrown) {
+    if (asError(thrown).message !== CLOSED_AT_ONCE) throw thrown;
+    const advice = `If it runs raftkv 0.2.0, ${UPGRADE_THROUGH_BRIDGE}`;
+    throw new Error(`${CLOSED_AT_ONCE}. ${advice}`, { cause: thrown });
+  }
+}
+
 /** The listener's side, also without a secret. Rejects with the reason, or DisconnectedError. */
-export function acceptCaller(
-  socket: Socket,
-  secret: PeerSecret | null,
-  own: OwnIds,
-): Promise<{ readonly stream: Socket; readonly isDescribeOnly?: boolean }> {
+export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise<Socket> {
   return withinTime(socket, async () => {
     const start = await read(socket, START_BYTES);
-    if (start.equals(HELLO)) return { stream: await answerGreeting(socket, secret) };
-    if (start.equals(LEGACY_HELLO)) {
-      if (secret?.upgrade.isComplete) throw new Error(OUTDATED);
-      const keys = (await secret?.keys()) ?? [];
-      const { used, isDescribeOnly } = await verifyCaller(socket, keys, own);
-      if (used) secret?.watch(socket, used, true);
-      return { stream: socket, isDescribeOnly };
+    if (start.equals(HELLO)) return answerGreeting(socket, secret);
+    if (start.equals(OUTDATED_HELLO)) {
+      throw new Error(`it runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
     }
     await rejectOtherProtocol(socket, start);
     if (secret?.isOptional === false) {
       throw new Error('it does not use a secret; set --peer-secret-file there');
     }
     socket.unshift(start);
-    return { stream: socket };
+    return socket;
   });
 }
 

@@ -4,7 +4,6 @@ import { asError } from '../lib/errors.js';
 import { lookupUntil } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
 import { secureConnection } from '../tls/client-handshake.js';
-import type { ConnectionIds } from '../tls/legacy-proof.js';
 import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
@@ -47,23 +46,18 @@ export class RejectedError extends Error {}
 export async function dial(
   url: string,
   { tls, secret, serverName: host = hostOf(url) }: PeerSecurity,
-  ids: ConnectionIds,
   signal: AbortSignal,
 ): Promise<Dialed> {
-  let socket = await open(url, signal);
-  const secure = async (): Promise<Socket> =>
-    isSecureUrl(url) ? secureConnection(socket, { ...(tls ?? (await systemTls())), host }) : socket;
-  const reconnect = async (): Promise<Socket> => {
-    socket = await open(url, signal);
-    return secure();
-  };
+  const socket = await open(url, signal);
   try {
-    const outer = await secure();
-    const stream = secret ? await secret.connect(outer, ids, reconnect) : outer;
+    const outer = isSecureUrl(url)
+      ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host })
+      : socket;
+    const stream = secret ? await secret.connect(outer) : outer;
     socket.setTimeout(0);
     return { stream, authority: authorityOf(url) };
   } catch (thrown) {
-    throw thrown instanceof PortClosedError ? thrown : new RejectedError(asError(thrown).message);
+    throw new RejectedError(asError(thrown).message);
   }
 }
 

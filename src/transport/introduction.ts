@@ -1,5 +1,5 @@
 import { formatId } from '../lib/ids.js';
-import { VERSION } from '../lib/version.js';
+import { UPGRADE_THROUGH_BRIDGE, VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
 import type { IncarnationCheck } from '../raft/ports.js';
 import { areDifferent, isReplacedBy } from '../raft/timeline.js';
@@ -45,10 +45,7 @@ const OTHER_TIMELINE =
   'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
   'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
 
-/** The two would apply the beginning of the log with different command versions. */
-const MIXED_BOOTSTRAP =
-  'members of raftkv 0.2.0 and of a later release cannot bootstrap a cluster together; ' +
-  'see docs/how-to/upgrade.md, "A cluster that runs command version 1"';
+const OUTDATED = `a member runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`;
 
 /** Why the introduction is not for this member. Null if it is. */
 export function mismatchOf(
@@ -65,9 +62,7 @@ export function mismatchOf(
   if (!timeline || areDifferent(own.incarnations.timeline, timeline)) {
     return { code: Status.FAILED_PRECONDITION, message: OTHER_TIMELINE };
   }
-  if (!skipsVersion1 && own.incarnations.isBootstrapping(fromId)) {
-    return { code: Status.FAILED_PRECONDITION, message: MIXED_BOOTSTRAP };
-  }
+  if (!skipsVersion1) return { code: Status.FAILED_PRECONDITION, message: OUTDATED };
   if (fromId === memberId && toId === memberId) {
     return {
       code: Status.FAILED_PRECONDITION,

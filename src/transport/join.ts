@@ -12,7 +12,7 @@ import { callOnce, describeCluster } from './transport.js';
 export const DESCRIBE_TIMEOUT_MS = 2_000;
 /** Longer than a membership change takes with the default timeouts. */
 export const ADMIT_TIMEOUT_MS = 10_000;
-/** The answer to DescribeCluster of a process without data. 0.2.0 sends the same text. */
+/** The answer to DescribeCluster of a process without data. All releases use this text. */
 export const NO_CLUSTER_YET = 'this member does not know its cluster yet';
 
 /** How a replica answers. */

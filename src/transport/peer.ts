@@ -278,8 +278,7 @@ export class Peer {
   /** Resolves when the connection has ended. Rejects when there was none. */
   async #connect(line: Line, url: string): Promise<void> {
     const { id, options } = this;
-    const ids = { clusterId: options.clusterId, memberId: options.memberId, peerId: id };
-    const dialed = await dial(url, options, ids, this.#closing.signal);
+    const dialed = await dial(url, options, this.#closing.signal);
     this.#closedUrls.clear();
     const client = new GrpcClient({
       dial: () => Promise.resolve(dialed),

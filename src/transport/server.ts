@@ -110,14 +110,13 @@ export function startJoiningMemberServer(
     call.end({ code: Status.UNAVAILABLE, message: 'the peer is no member yet' });
     return { onMessage() {}, onEnd() {}, onCancel() {} };
   };
-  const ids = { clusterId: 0n, memberId: 0n };
-  return openPeerPort({ ...own, ...ids }, options, () => [[RaftService.Stream.path, refuse]]);
+  return openPeerPort(own, options, () => [[RaftService.Stream.path, refuse]]);
 }
 
 type OnRejected = (remoteAddress: string, reason: string) => void;
 
 async function openPeerPort(
-  own: Pick<PeerOptions, 'clusterId' | 'memberId' | 'logger' | 'secret'>,
+  own: Pick<PeerOptions, 'logger' | 'secret'>,
   options: PeerPortOptions,
   streamsOf: (onRejected: OnRejected) => [path: string, handler: StreamHandler][],
 ): Promise<PeerServer> {
@@ -128,7 +127,10 @@ async function openPeerPort(
     limitedLog.warn(reason, { remoteAddress, reason }, 'rejected a caller on the peer port');
 
   const budget = options.budget ?? new MemoryBudget({ logger });
-  const serverOptions = {
+  const unary = describeService(options, logRejection);
+  const streams = new Map(streamsOf(logRejection));
+  const server = new GrpcServer({
+    tables: [{ unary, streams }],
     statusOf: (error: Error): CallStatus => ({ code: Status.INTERNAL, message: error.message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
@@ -143,12 +145,7 @@ async function openPeerPort(
     keepaliveIntervalMs: KEEPALIVE_MS,
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
-  };
-  const unary = describeService(options, logRejection);
-  const streams = new Map(streamsOf(logRejection));
-  const server = new GrpcServer({ ...serverOptions, tables: [{ unary, streams }] });
-  /** For callers of 0.2.0 whose proof of the secret names no member. */
-  const joinServer = new GrpcServer({ ...serverOptions, tables: [{ unary, streams: new Map() }] });
+  });
   // The connection of a member is authenticated and has an open call, so strangers cannot displace
   // it.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
@@ -160,10 +157,10 @@ async function openPeerPort(
       socket.destroy(); // it has closed since the handshake
       return;
     }
-    acceptCaller(socket, secret, own).then(
-      ({ stream, isDescribeOnly }) => {
+    acceptCaller(socket, secret).then(
+      (stream) => {
         if (stream.destroyed) return;
-        const connection = (isDescribeOnly ? joinServer : server).accept(stream, null, certificate);
+        const connection = server.accept(stream, null, certificate);
         connections.handOver(socket, connection);
       },
       (thrown: unknown) => {

@@ -149,7 +149,7 @@ export async function callOnce(
   signal?: AbortSignal,
 ): Promise<Buffer> {
   const client = new GrpcClient({
-    dial: (closing) => dial(url, security, null, closing),
+    dial: (closing) => dial(url, security, closing),
     maxMessageBytes: MAX_MESSAGE_BYTES,
   });
   const removeListener = signal && onAbort(signal, () => client.close());

@@ -72,7 +72,3 @@ test('no other backup takes the place of a named one that is missing or damaged'
     'wait',
   );
 });
-
-test('the offer of a member of 0.2.0 counts', () => {
-  assert.equal(choice(offer('h1-r1'), { ...offer('h1-r2'), locations: [] }), '1 h1-r2');
-});

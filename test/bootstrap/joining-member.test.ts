@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { parseBackupName } from '../../src/backup/names.js';
 import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { JoiningMember, type NewIdentity } from '../../src/bootstrap/joining-member.js';
@@ -235,7 +236,7 @@ test('the replica with the newest intact backup bootstraps the cluster, and no o
       offer: offerAt(newest),
       refresh: async () => undefined,
       restore: async () => {
-        const revision = restorer.offer.backup?.revision;
+        const revision = parseBackupName(restorer.offer.backup?.location ?? '')?.revision;
         attempts.push(`${url}${revision}`);
         if (revision === 6) restorer.offer = offerAt(4);
         return revision !== 6;

@@ -4,65 +4,11 @@ import { execFileSync } from 'node:child_process';
 import { readFileSync, writeFileSync } from 'node:fs';
 import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
-import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce } from './harness.js';
 import { freePort } from './ports.js';
-import { assertRefusesProofs, between, Relay } from './relay.js';
+import { between } from './relay.js';
 import { Increments, type Replica, scenario, type Three } from './replicas.js';
-
-/** Several rounds of discovery. */
-const ATTEMPTS = 12;
-
-async function assertRelayFails(relay: Relay): Promise<void> {
-  await until('the relay has been called', () => relay.isMember || relay.refusals >= ATTEMPTS);
-  const { isMember, takeovers } = relay;
-  assert.deepEqual({ isMember, takeovers }, { isMember: false, takeovers: 0 });
-}
-
-scenario('a relay at a discovered address cannot act as a member', [], async (replicas, t) => {
-  await replicas.add(3);
-  const leader = await replicas.leader();
-  const [restarted, gone] = replicas.all.filter((one) => one !== leader) as [Replica, Replica];
-  await Promise.all([restarted.kill(), gone.kill()]);
-  const relay = await Relay.start(t, gone.peerPort, leader.peerPort);
-  replicas.start(restarted);
-  await restarted.until(
-    'is ready',
-    async () => relay.isMember || (await restarted.probe('/readyz')).status === 200,
-  );
-  await assertRelayFails(relay);
-});
-
-scenario('a relay gets no connection between empty replicas', [], async (replicas, t) => {
-  const [first, second, absent] = (await replicas.create(3)) as Three;
-  replicas.start(first);
-  await first.logs(/waiting to join a cluster/);
-  const relay = await Relay.start(t, absent.peerPort, first.peerPort);
-  replicas.start(second);
-  await until('the relay has been called', () => relay.takeovers > 0 || relay.refusals >= ATTEMPTS);
-  assert.equal(relay.takeovers, 0);
-  await second.logs(/no answer from .*: the peer uses TLS/);
-});
-
-scenario(
-  'a new cluster refuses the proofs of 0.2.0, also after a restart',
-  [],
-  async (replicas) => {
-    const [member] = (await replicas.add(3)) as Three;
-    const [empty] = (await replicas.create(1)) as [Replica];
-    // Nobody answers at this URL, so the replica stays empty.
-    replicas.start(empty, [`--initial-advertise-peer-urls=http://127.0.0.1:${await freePort()}`]);
-    await empty.logs(/has not added this replica/);
-    await assertRefusesProofs(empty, empty.peerPort);
-
-    await Promise.all(replicas.all.map((replica) => replica.terminate()));
-    const { length } = member.log;
-    replicas.start(member);
-    await member.until('runs alone', () => member.log.includes('no leader, serving only', length));
-    await assertRefusesProofs(member, member.peerPort);
-  },
-);
 
 scenario('a capture of the peer ports has no key, value or secret', [], async (replicas, t) => {
   const captures: Buffer[][] = [];

@@ -38,7 +38,7 @@ export class RawPeer {
     readonly id: bigint,
   ) {
     const client = new GrpcClient({
-      dial: (signal) => dial(url, {}, null, signal),
+      dial: (signal) => dial(url, {}, signal),
       maxMessageBytes: MAX_MESSAGE_BYTES,
     });
     let onEnd!: (status: CallStatus) => void;

@@ -57,7 +57,7 @@ test('members ignore a committed command that they do not know, and log it', asy
   assert.deepEqual([...failures, ...again.failures], []);
 });
 
-test('a member stores a new command version at once, because it ends the old proofs', async (t) => {
+test('a member stores a new command version at once', async (t) => {
   const home = await memberHome(t, [1n]);
   const { member } = await home.start(undefined, { tuning: { flushIntervalMs: Infinity } });
   await until('it has the version', () => member.commandVersion === COMMAND_VERSION);
@@ -178,21 +178,13 @@ test('the backup of a stopped member applies no entry of an earlier command vers
   );
 });
 
-test('refuses a member of 0.2.0 only until it has started in a new static cluster', async (t) => {
+test('refuses a peer of 0.2.0, and advises an upgrade to 0.3.0', async (t) => {
   const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
-  const incarnation = { number: 1, id: 5n };
-  const mismatch = (memberId: bigint, skipsVersion1: boolean) => {
-    const peer = { clusterId: member.clusterId, memberId, incarnations: member.incarnations };
-    return mismatchOf({ ...introductionTo(1n, false, peer), skipsVersion1 }, member)?.message;
-  };
-  assert.match(mismatch(2n, false) ?? '', /cannot bootstrap a cluster together/);
-  assert.equal(mismatch(2n, true), undefined);
-  const published = MemberMessage.encode({ id: 2n, commandVersion: COMMAND_VERSION, incarnation });
-  await write(member, CommandKind.publishMember, published);
-  assert.equal(mismatch(2n, false), undefined);
-  // A member that is added gets the version with a snapshot.
-  await member.membership.change({ kind: 'add', id: 4n, peerURLs: ['http://m4'], isLearner: true });
-  assert.equal(mismatch(4n, false), undefined);
+  const peer = { clusterId: member.clusterId, memberId: 2n, incarnations: member.incarnations };
+  const introduction = introductionTo(1n, false, peer);
+  assert.equal(mismatchOf(introduction, member), null);
+  const refusal = mismatchOf({ ...introduction, skipsVersion1: false }, member);
+  assert.match(refusal?.message ?? '', /runs raftkv 0\.2\.0; upgrade all members to 0\.3\.0 first/);
 });
 
 test('the cluster version is the lowest version of its members', () => {

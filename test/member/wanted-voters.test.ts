@@ -5,7 +5,6 @@ import { MAX_MANAGED_LEARNERS } from '../../src/member/membership/reconfiguratio
 import {
   isChangeDue,
   type MemberHealth,
-  nextStep,
   removalReason,
   wantedVoters,
 } from '../../src/member/membership/wanted-voters.js';
@@ -154,26 +153,6 @@ test('a change leads to an odd number of voters, keeps the tolerance, and is the
     { numRuns: 300 },
   );
 });
-
-for (const [text, expected] of [
-  ['a, b, c silent=5, d learner', '+d -c'],
-  ['a, b, c stopping, d learner', '+d -c'],
-  [`a ${LEAVING}, b silent=1, c`, '-b -a'],
-  [`a ${LEAVING}, b, c`, '-a -c'],
-  ['a stopping, b stopping, c stopping, d learner, e learner, f learner', '+d -b +e -c +f -a'],
-  ['a stopping, b, c silent=5, d learner, e learner', '+d -c +e -a'],
-] as const) {
-  test(`without joint changes, the leader of ${text} takes the steps ${expected}`, () => {
-    const steps: string[] = [];
-    for (let members = membersOf(text); steps.length < 9;) {
-      const step = nextStep(members, wantedOf(members, 3));
-      if (step === undefined) break;
-      steps.push(`${step.isLearner ? '+' : '-'}${step.name}`);
-      members = members.map((one) => (one === step ? { ...one, isLearner: !one.isLearner } : one));
-    }
-    assert.equal(steps.join(' '), expected);
-  });
-}
 
 const CROWD = Array.from({ length: MAX_MANAGED_LEARNERS - 1 }, (_, n) => `l${n} learner`);
 

@@ -34,7 +34,7 @@ test('the first of two addresses may take long to connect', needs('127.0.0.2'), 
   // On a busy machine an attempt may take longer than any limit.
   for (let attempt = 1; ; attempt++) {
     try {
-      await dial(`http://peer.test:${port}`, {}, null, closing.signal);
+      await dial(`http://peer.test:${port}`, {}, closing.signal);
       return;
     } catch (thrown) {
       if (attempt === MAX_ATTEMPTS) assert.fail(thrown as Error);
@@ -47,17 +47,17 @@ test('nothing remains in memory of connections that failed or were closed', asyn
   await once(server, 'listening');
   const url = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
   const { signal } = new AbortController();
-  const { stream } = await dial(url, {}, null, signal);
+  const { stream } = await dial(url, {}, signal);
   stream.resume();
   await new Promise((resolve) => server.close(resolve));
-  await assert.rejects(dial(url, {}, null, signal), PortClosedError);
+  await assert.rejects(dial(url, {}, signal), PortClosedError);
   await until('the signal has no listener', () => getEventListeners(signal, 'abort').length === 0);
 });
 
 test('closing a client ends an attempt to connect', async (t) => {
   resolveWith(t, () => new Promise(() => undefined));
   const closing = new AbortController();
-  const attempt = dial('http://silent.test:2380', {}, null, closing.signal);
+  const attempt = dial('http://silent.test:2380', {}, closing.signal);
   closing.abort();
   await assert.rejects(attempt, /closed by this member/);
 });

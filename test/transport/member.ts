@@ -33,7 +33,6 @@ export const ANY_INCARNATION: IncarnationCheck = {
   reportIfForgotten: () => false,
   onForgottenBy: () => undefined,
   latestOf: () => undefined,
-  isBootstrapping: () => false,
   onIntroduction: () => true,
 };
 

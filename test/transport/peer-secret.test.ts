@@ -1,12 +1,10 @@
 import assert from 'node:assert/strict';
-import { createHmac, randomBytes } from 'node:crypto';
 import { once } from 'node:events';
 import { readFileSync } from 'node:fs';
 import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
 import { Duplex } from 'node:stream';
 import { after, test, type TestContext } from 'node:test';
 import { connect as connectTls, createServer as createTlsServer, TLSSocket } from 'node:tls';
-import { COMMAND_VERSION } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { read } from '../../src/net/handshake.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
@@ -29,6 +27,8 @@ const one = await secretOf(['one']);
 const two = await secretOf(['two']);
 const [{ id: ID_OF_ONE }] = await one.keys();
 const GREETING = Buffer.concat([Buffer.from('RAFTKV/2'), ID_OF_ONE, ID_OF_ONE]);
+/** The first message of release 0.2.0. */
+const OUTDATED_HELLO = Buffer.concat([Buffer.from('RAFTKV/1'), Buffer.alloc(56)]);
 
 const stranger = authority.issue('stranger');
 const STRANGER = { cert: readFileSync(stranger.cert), key: readFileSync(stranger.key) };
@@ -163,7 +163,7 @@ test('all releases derive the same key from a secret', () => {
 
 /** A connection that stays open: it begins HTTP/2, and ignores what it receives. */
 async function connected(t: TestContext, url: string, secret: PeerSecret) {
-  const { stream } = await dial(url, { secret }, null, t.signal);
+  const { stream } = await dial(url, { secret }, t.signal);
   t.after(() => stream.destroy());
   stream.resume().write(PREFACE);
   return stream;
@@ -292,7 +292,7 @@ test('connections that break at any point of the handshake do no harm', async (t
   const { sent, port } = await relay(t, url);
   await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 60_000);
   const open = await listen(t, null);
-  const inputs = [Buffer.concat(sent), PREFACE, legacyHello(PEER)];
+  const inputs = [Buffer.concat(sent), PREFACE, OUTDATED_HELLO];
   for (let round = 0; round < 400; round++) {
     const target = round % 2 === 0 ? url : open.url;
     const socket = connect(Number(new URL(target).port), '127.0.0.1').on('error', () => undefined);
@@ -314,99 +314,22 @@ test('a connection that is forwarded to another member is refused', async (t) =>
   assert.deepEqual(handler.asked, []);
 });
 
-/** The first message of release 0.2.0 to the member `to`, or with 0 for a description. */
-function legacyHello(to: bigint): Buffer {
-  const ids = Buffer.alloc(24);
-  if (to !== 0n) [CLUSTER, ME, to].forEach((id, place) => ids.writeBigUInt64BE(id, 8 * place));
-  return Buffer.concat([Buffer.from('RAFTKV/1'), ids, randomBytes(32)]);
-}
-
-const proofOf = (secret: string, side: string, hello: Buffer, nonce: Buffer) =>
-  createHmac('sha256', secret).update(side).update(hello).update(nonce).digest();
-
-/** Calls as release 0.2.0 does. Rejects if the listener closes the connection. */
-async function legacyCall(t: TestContext, url: string, secret: string, to = PEER, begins = true) {
+test('a caller of 0.2.0 gets no answer, and the log advises an upgrade to 0.3.0', async (t) => {
+  const { url, reasons } = await listen(t, one);
   const socket = socketTo(t, url);
-  const hello = legacyHello(to);
-  socket.write(hello);
-  const nonce = await read(socket, 32);
-  socket.write(proofOf(secret, 'caller', hello, nonce));
-  assert.deepEqual(await read(socket, 32), proofOf(secret, 'listener', hello, nonce));
-  if (begins) socket.resume().write(PREFACE);
-  return socket;
-}
-
-/** Closes connections with a greeting, as release 0.2.0 does, and passes on the others. */
-function legacyListener(t: TestContext, onHello: (socket: Socket, hello: Buffer) => unknown) {
-  return serve(t, async (socket) => {
-    const start = await read(socket, 8);
-    if (String(start) === 'RAFTKV/1') {
-      onHello(socket, Buffer.concat([start, await read(socket, 56)]));
-    } else {
-      socket.destroy();
-    }
-  });
-}
-
-test('accepts a caller of 0.2.0 until the upgrade is complete, and never again', async (t) => {
-  let version = 4;
-  const secret = await secretOf(['one']);
-  secret.upgrade.follow(() => version);
-  const { url, reasons } = await listen(t, secret);
-  await assert.rejects(legacyCall(t, url, 'two'), /closed/);
-  await assert.rejects(legacyCall(t, url, 'one', 5n), /closed/);
-  const socket = await legacyCall(t, url, 'one');
-  version = COMMAND_VERSION;
-  await until('the connection is closed', () => socket.destroyed);
-  version = 4;
-  await assert.rejects(legacyCall(t, url, 'one'), /closed/);
-  assert.deepEqual(reasons(), [
-    'it runs release 0.2.0 with another secret',
-    'it calls member 5 of cluster 7',
-    'it proves the secret as release 0.2.0 does, but all members use TLS; upgrade it',
-  ]);
+  socket.write(OUTDATED_HELLO);
+  await assert.rejects(read(socket, 1), /closed/);
+  assert.match(reasons().join(), /^it runs raftkv 0\.2\.0; upgrade all members to 0\.3\.0 first/);
 });
 
-test('a proof of 0.2.0 without ids permits no call of a member', async (t) => {
-  const { url, handler } = await listen(t, one);
-  const proxy = await serve(t, (socket) => {
-    socket.pause();
-    void legacyCall(t, url, 'one', 0n, false).then((proved) => socket.pipe(proved).pipe(socket));
+test('a listener that closes the connection, as 0.2.0 does, is offered no proof', async (t) => {
+  const received: Buffer[] = [];
+  const url = await serve(t, async (socket) => {
+    received.push(await read(socket, GREETING.length));
+    socket.destroy();
   });
-  assert.equal((await describeCluster(proxy, {}, 60_000)).memberId, PEER);
-  assert.match((await call(t, proxy, {})).reason ?? '', /unknown method Stream/);
-  assert.deepEqual(handler.asked, []);
-});
-
-test('calls a listener of 0.2.0 until the upgrade is complete', async (t) => {
-  let hellos = 0;
-  const url = await legacyListener(t, (socket, hello) => {
-    hellos++;
-    const nonce = randomBytes(32);
-    socket.resume().write(Buffer.concat([nonce, proofOf('one', 'listener', hello, nonce)]));
-  });
-  await assert.rejects(connected(t, url, two), /does not accept the secret/);
-  const secret = await secretOf(['one']);
-  const stream = await connected(t, url, secret);
-  secret.upgrade.follow(() => COMMAND_VERSION);
-  await until('the connection is closed', () => stream.destroyed);
-  await assert.rejects(connected(t, url, secret), /closed the connection without an answer/);
-  assert.equal(hellos, 2);
-});
-
-test('nobody can make two members of this build use the proofs of 0.2.0', async (t) => {
-  const { url } = await listen(t, one);
-  for (const mask of [0, 1]) {
-    const between = await legacyListener(t, async (caller, hello) => {
-      const listener = socketTo(t, url);
-      listener.write(hello);
-      const nonce = await read(listener, 32);
-      // The second attempt hides that the listener knows TLS.
-      caller.write(nonce.map((byte) => byte ^ mask));
-      caller.pipe(listener).pipe(caller);
-    });
-    await assert.rejects(connected(t, between, one), mask ? /does not accept/ : /uses TLS/);
-  }
+  await assert.rejects(connected(t, url, one), /If it runs raftkv 0\.2\.0, upgrade .* to 0\.3\.0/);
+  assert.deepEqual(received, [GREETING]);
 });
 
 test('with --peer-auto-tls, somebody who decrypts the outer TLS reads nothing', async (t) => {

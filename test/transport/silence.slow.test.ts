@@ -41,5 +41,5 @@ test('says that a peer is silent during the TLS handshake', options, async (t) =
   t.after(() => server.close());
   await once(server, 'listening');
   const url = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  await assert.rejects(dial(url, {}, null, new AbortController().signal), /no answer within 2 s/);
+  await assert.rejects(dial(url, {}, new AbortController().signal), /no answer within 2 s/);
 });

@@ -158,7 +158,6 @@ test('members exchange their incarnations when a connection opens, and each can 
     ...ANY_INCARNATION,
     own,
     latestOf: () => known,
-    isBootstrapping: () => false,
     onIntroduction(peer, incarnation, knownIncarnation) {
       seen.push([name, peer, incarnation, knownIncarnation]);
       return !refusing.includes(name);

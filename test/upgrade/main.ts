@@ -3,9 +3,9 @@ import { mkdtempSync, readFileSync, rmSync, symlinkSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { completeBootstrap } from './late-member.js';
 import { upgradeAndRollBack } from './rolling.js';
 import { upgradeSelfManaged } from './self-managed.js';
-import { upgradeIncompleteCluster } from './version-one.js';
 
 const USAGE = `npm run test:upgrade -- COMMIT
 
@@ -24,7 +24,8 @@ if (commit === undefined || commit.startsWith('-') || others.length > 0) {
 const folder = mkdtempSync(join(tmpdir(), 'raftkv-earlier-'));
 process.once('exit', () => rmSync(folder, { recursive: true }));
 const builds = { earlier: build(commit), later: join(root, 'bin', 'raftkv') };
-await upgradeIncompleteCluster(builds.earlier, builds.later);
+await completeBootstrap(builds.earlier, builds.later);
+await completeBootstrap(builds.later, builds.earlier);
 for (const hasSecret of [false, true]) await upgradeAndRollBack(builds, hasSecret);
 upgradeSelfManaged(builds);
 

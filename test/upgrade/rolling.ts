@@ -3,7 +3,6 @@ import { execFileSync } from 'node:child_process';
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import { Cluster, electionTimeoutMs, type MemberProcess } from '../cluster/harness.js';
-import { assertRefusesProofs } from '../cluster/relay.js';
 import { versionsAt } from '../cluster/releases.js';
 import { assertMembersEqual, assertNothingLost, Writers } from '../cluster/writers.js';
 import { describeData, fill } from '../compatibility/content.js';
@@ -37,11 +36,6 @@ export async function upgradeAndRollBack(builds: Builds, hasSecret: boolean): Pr
     await cluster.ready();
     await withClient(cluster.members, (client) => fill(client, 'before/'));
     await new Rollout(cluster, builds).run();
-    const upgraded = cluster.members.filter(({ executable }) => executable === builds.later);
-    for (const member of hasSecret ? upgraded : []) {
-      const url = member.args[member.args.indexOf('--listen-peer-urls') + 1] as string;
-      await assertRefusesProofs(member, Number(new URL(url).port));
-    }
   } finally {
     await cluster.destroy();
   }

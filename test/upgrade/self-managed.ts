@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
 import { callOnce } from '../cluster/harness.js';
-import { assertRefusesProofs } from '../cluster/relay.js';
 import { Increments, type Replica, scenario, type Three } from '../cluster/replicas.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Builds } from './rolling.js';
@@ -38,39 +37,42 @@ export function upgradeSelfManaged(builds: Builds): void {
     await replace(third, 'later');
     await restart(second, 'later');
     await increments.verify();
-    for (const replica of all.all) await assertRefusesProofs(replica, replica.peerPort);
   });
 
   // The directories of embedded members without `dataDir` are temporary too.
-  scenario('with --leave-on-stop: votes move one by one', ['--leave-on-stop'], async (all, t) => {
-    const add = async (count: number, build: keyof Builds): Promise<Replica[]> => {
-      const added = await all.create(count);
-      for (const replica of added) replica.executable = builds[build];
-      await all.run(added);
-      return added;
-    };
-    const [first, second, third] = (await add(3, 'earlier')) as Three;
-    const increments = await Increments.start(t, all);
-    await increments.during('a later replica replaces an earlier one, and leads', async () => {
-      const [later] = (await add(1, 'later')) as [Replica];
-      await all.remove([first]);
-      await all.hasVoters(3);
-      const targetID = (await later.status()).id;
-      await later.until('leads', async () => {
-        await callOnce((await all.leader()).clientPort, methods.moveLeader, { targetID });
-        return (await later.status()).isLeader;
+  scenario(
+    'with --leave-on-stop: votes move between the builds',
+    ['--leave-on-stop'],
+    async (all, t) => {
+      const add = async (count: number, build: keyof Builds): Promise<Replica[]> => {
+        const added = await all.create(count);
+        for (const replica of added) replica.executable = builds[build];
+        await all.run(added);
+        return added;
+      };
+      const [first, second, third] = (await add(3, 'earlier')) as Three;
+      const increments = await Increments.start(t, all);
+      await increments.during('a later replica replaces an earlier one, and leads', async () => {
+        const [later] = (await add(1, 'later')) as [Replica];
+        await all.remove([first]);
+        await all.hasVoters(3);
+        const targetID = (await later.status()).id;
+        await later.until('leads', async () => {
+          await callOnce((await all.leader()).clientPort, methods.moveLeader, { targetID });
+          return (await later.status()).isLeader;
+        });
       });
-    });
-    await increments.during('a replacement without a spare', async () => {
-      await all.remove([second]);
-      await add(1, 'later');
-      await all.hasVoters(3);
-    });
-    await increments.during('a replacement with a spare', async () => {
-      await add(1, 'later');
-      await all.remove([third]);
-      await all.hasVoters(3);
-    });
-    await increments.verify();
-  });
+      await increments.during('a replacement without a spare', async () => {
+        await all.remove([second]);
+        await add(1, 'later');
+        await all.hasVoters(3);
+      });
+      await increments.during('a replacement with a spare', async () => {
+        await add(1, 'later');
+        await all.remove([third]);
+        await all.hasVoters(3);
+      });
+      await increments.verify();
+    },
+  );
 }

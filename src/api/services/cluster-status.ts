@@ -85,7 +85,7 @@ function requireVoterCount(member: MemberApi): void {
   throw refusal(
     Status.FAILED_PRECONDITION,
     'the cluster has no number of voters yet; ' +
-      'first upgrade all members from 0.2.0, and start all voters with --join',
+      'start or remove the members that have never run, and start all voters with --join',
   );
 }
 

@@ -57,8 +57,7 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
     const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }
-  const { time = 0, timelineId = '', revision = 0 } = parseBackupName(location) ?? {};
-  const backup = { location, time, series: String(timelineId), revision, isNamed };
+  const backup = { location, isNamed, time: 0, series: '', revision: 0 };
   return { ...offer, backup, problem: backupDir.problem };
 }
 

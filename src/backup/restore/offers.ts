@@ -52,7 +52,7 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
     .flatMap(({ url, restore }) => (restore ? { ...restore, url } : []));
   const highestRank = Math.max(...all.map(rankOf));
   const offers = all.filter((offer) => rankOf(offer) === highestRank);
-  const offered = offers.flatMap(locationsOf);
+  const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
   // A source that cannot be read may have a newer backup. A path that is missing does not.
   const obstacles = offers.filter(
@@ -64,7 +64,7 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   }
   const [location] = newest;
   if (location === undefined) return { kind: 'empty' };
-  const urlOf = (one: string) => offers.find((offer) => locationsOf(offer).includes(one))?.url;
+  const urlOf = (one: string) => offers.find((offer) => offer.locations.includes(one))?.url;
   if (newest.length > 1) {
     const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${urlOf(one)})`);
     const reason =
@@ -73,7 +73,7 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
       '--restore-from and its path. No other member may name another one';
     return { kind: 'wait', reason };
   }
-  const known = all.flatMap((offer) => [...locationsOf(offer), ...offer.excluded]);
+  const known = all.flatMap((offer) => [...offer.locations, ...offer.excluded]);
   const passedOver = newestAmong(known).filter(
     (other) => fileNameOf(other) !== fileNameOf(location),
   );
@@ -84,11 +84,6 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
 /** A file that a person has named comes first, then a folder or a path that is missing. */
 function rankOf({ backup, isChosen }: RestoreOffer): number {
   return backup?.isNamed ? NAMED : Number(isChosen);
-}
-
-/** A member of 0.2.0 offers only one. */
-function locationsOf({ backup, locations }: RestoreOffer): readonly string[] {
-  return backup && locations.length === 0 ? [backup.location] : locations;
 }
 
 /** The backups that may have the newest data. Nothing orders files with other names. */

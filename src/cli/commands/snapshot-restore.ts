@@ -243,7 +243,7 @@ async function savePresentState(id: bigint, options: RunningRestore, signal: Abo
 
 function reasonOf(thrown: unknown, globals: Globals): string {
   if (thrown instanceof ClientError && /not capable|unknown service/.test(thrown.message)) {
-    return 'a member runs 0.2.0, or has never started; upgrade, start or remove it';
+    return 'a member has never started, or last ran 0.2.0; start or remove it';
   }
   return (explain(thrown, globals) ?? asError(thrown)).message;
 }

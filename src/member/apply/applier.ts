@@ -139,7 +139,7 @@ export class Applier implements StateMachine {
       const version = this.#commandVersion;
       next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
       if (this.kv.isRestoreDue) await this.#restore(entries[next - 1] as LogEntry);
-      // After a crash, the old version would permit the proofs of 0.2.0 again.
+      // After a crash, an earlier build must find the new version, and refuse to start.
       if (this.#mustFlush || this.#commandVersion !== version) await this.flush();
     }
   }

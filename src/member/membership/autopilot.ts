@@ -1,6 +1,6 @@
-import { JOINT_CHANGE_VERSION } from '../../kv/commands.js';
 import { changedMembers, type MemberChange } from '../../kv/members.js';
 import { hasQuorum, type RaftNode } from '../../raft/node.js';
+import { isOutdated } from '../command-version.js';
 import type { MemberContext } from '../context.js';
 import type { ReconfigurationQueue } from './reconfiguration.js';
 import { voterSettingsOf } from './voter-count.js';
@@ -9,7 +9,6 @@ import {
   isStopping,
   type MemberHealth,
   movedVotes,
-  nextStep,
   removalReason,
   wantedVoters,
 } from './wanted-voters.js';
@@ -46,7 +45,7 @@ export class Autopilot {
   /** Whether this member leads, and a learner may get a vote soon. */
   get hasVacancy(): boolean {
     const { consensus } = this.context;
-    if (!consensus.isLeader) return false;
+    if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
     // A learner that makes progress is about to be healthy.
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
@@ -73,7 +72,7 @@ export class Autopilot {
     if (!this.queue.canAppend) return true;
     const wanted = this.#dueVoters(members);
     if (wanted) {
-      if (this.#haveProvedHealth(wanted)) this.#append(this.#changeTo(wanted, members));
+      if (this.#haveProvedHealth(wanted)) this.#append(changeTo(wanted, members));
       return true;
     }
     this.#probe = null;
@@ -88,6 +87,8 @@ export class Autopilot {
 
   #dueVoters(members: readonly MemberHealth[]): MemberHealth[] | null {
     const { clock, electionTimeoutMs } = this.context;
+    // A later leader of 0.3.0 would send the joint change to a member that cannot read it.
+    if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
     const wanted = wantedVoters(members, voterSettingsOf(this.context));
@@ -111,14 +112,6 @@ export class Autopilot {
       hasQuorum(configuration, hasStored) &&
       wanted.every(({ id, isHealthy }) => !isHealthy || hasStored(id))
     );
-  }
-
-  #changeTo(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): MemberChange {
-    const reason = reasonOf(wanted, members);
-    const isJoint = this.context.kv().commandVersion >= JOINT_CHANGE_VERSION;
-    const step = isJoint ? undefined : nextStep(members, wanted);
-    if (step) return { kind: step.isLearner ? 'promote' : 'demote', id: step.id, reason };
-    return { kind: 'moveVotes', voters: wanted.map(({ id }) => id), reason };
   }
 
   #append(change: MemberChange): void {
@@ -153,6 +146,11 @@ export class Autopilot {
       };
     });
   }
+}
+
+function changeTo(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): MemberChange {
+  const reason = reasonOf(wanted, members);
+  return { kind: 'moveVotes', voters: wanted.map(({ id }) => id), reason };
 }
 
 function reasonOf(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): string {

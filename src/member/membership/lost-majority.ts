@@ -165,9 +165,7 @@ function judgeRepair(
   // The log that would win an election has all committed entries that the others have (§5.4.1).
   let best = { id: memberId, term: log.lastTerm, index: log.lastIndex };
   for (const { id, status } of survivors) {
-    // A member of 0.2.0 reports only what it has applied.
-    const term = status.lastLogTerm || best.term;
-    const index = status.lastLogIndex || status.appliedIndex;
+    const { lastLogTerm: term, lastLogIndex: index } = status;
     if (term > best.term || (term === best.term && index > best.index)) best = { id, term, index };
   }
   if (best.id === memberId) return { refusal: '' };

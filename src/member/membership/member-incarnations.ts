@@ -1,4 +1,3 @@
-import { FIRST_ENTRY } from '../../backup/format/reader.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { publicationOf } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
@@ -113,18 +112,6 @@ export class MemberIncarnations implements IncarnationCheck {
       }
     }
     return latest;
-  }
-
-  isBootstrapping(peer: bigint): boolean {
-    const { consensus, kv } = this.context;
-    const { firstIndex } = consensus.log;
-    const record = kv().member(peer);
-    // A restored log begins after FIRST_ENTRY. After a compaction, the peer gets a snapshot.
-    const isCompacted = firstIndex > FIRST_ENTRY.index + 1;
-    if (isCompacted || record === undefined || record.commandVersion) return false;
-    return (
-      consensus.log.configurationAt(firstIndex - 1).voters.includes(peer) && !this.latestOf(peer)
-    );
   }
 
   onIntroduction(

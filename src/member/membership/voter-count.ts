@@ -9,9 +9,10 @@ export function voterSettingsOf(context: MemberContext): VoterSettings {
 /**
  * How many voters a self-managed cluster should have.
  *
- * A cluster has no setting just after its bootstrap, and while it has a member of 0.2.0. The option
- * of this member then counts, unless the present voters show that the others have another one. They
- * differ by one from the right number while a vote moves, and are fewer after replicas have left.
+ * A cluster has no setting until all its initial members have started. The option of this member
+ * then counts, unless the present voters show that the others have another one. They differ by one
+ * from the right number while a leader of 0.3.0 moves a vote, and are fewer after replicas have
+ * left.
  */
 function voterCountOf({ kv, consensus, selfManagement }: MemberContext): number {
   const { voters } = kv().settings;

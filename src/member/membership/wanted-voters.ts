@@ -85,22 +85,6 @@ export function movedVotes(
   return members.filter((member) => member.isLearner === wanted.includes(member));
 }
 
-/**
- * Without joint changes: the member whose promotion or demotion is the safest next step. The number
- * of voters stays within one of the wanted one, because a new leader would keep any other number.
- */
-export function nextStep(
-  members: readonly MemberHealth[],
-  wanted: readonly MemberHealth[],
-): MemberHealth | undefined {
-  return cheapest(movedVotes(members, wanted), (moved) => {
-    const voters = members.filter((member) => member.isLearner === (member === moved));
-    const distance = Math.max(1, Math.abs(voters.length - wanted.length));
-    const tolerance = toleranceOf([voters], isHealthy);
-    return [distance, -tolerance, !moved.isLearner, !isStopping(moved), moved.isLeader];
-  });
-}
-
 /** Why the cluster should remove `member` now. Null: it should not. */
 export function removalReason(
   member: MemberHealth,

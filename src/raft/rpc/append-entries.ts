@@ -181,7 +181,6 @@ function onAppendEntriesReply(
   confirmRound(raft, progress, args.round);
   if (reply.success) {
     progress.isWatched = reply.isWatched;
-    progress.hasFollowerCommit = reply.hasFollowerCommit;
     onMatch(raft, progress, args);
     onSnapshotNeed(raft, peer, progress, reply);
   } else {

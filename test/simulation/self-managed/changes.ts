@@ -1,4 +1,3 @@
-import { FIRST_COMMAND_VERSION } from '../../../src/kv/commands.js';
 import { voterSets } from '../../../src/raft/configuration.js';
 import type { Configuration, MemberId } from '../../../src/raft/messages.js';
 import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
@@ -42,10 +41,8 @@ export function checkChange(
   };
 
   const { length } = after.voters;
-  // Until all first members have started, one of them may be of 0.2.0, which has no joint changes.
-  const isStepwise = leader.member?.commandVersion === FIRST_COMMAND_VERSION;
   const isOdd = length % 2 === 1;
-  assertInvariant(isOdd || isStepwise, 'number of voters', describe('their number is even'));
+  assertInvariant(isOdd, 'number of voters', describe('their number is even'));
   const isLeft = before.voters.some((id) => cluster.processes.get(id)?.isLeaving);
   // An even number, which a person has left behind, falls by one.
   const isEnough = isLeft || length >= Math.min(before.voters.length, ...world.askedVoters) - 1;

@@ -95,6 +95,7 @@ async function impersonate(
     clusterId: header.cluster_id,
     fromId: idOf(follower.name),
     toId: idOf(leader.name),
+    skipsVersion1: true,
     timeline: { id: 0n, origin: 0n, isOpen: true, ancestors: [] },
   };
   await verdict.eventually(
