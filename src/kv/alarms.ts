@@ -1,7 +1,8 @@
 import { AlarmResponse, type TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import { Alarm as AlarmCommand } from '../rpc/generated/raftkv.commands.js';
 import type { AutomaticRestore } from '../rpc/generated/raftkv.store.js';
-import { CommandKind } from './commands.js';
+import { COMMANDS } from './command-table.js';
+import type { CommandKind } from './commands.js';
 import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
@@ -89,20 +90,6 @@ function corrupt(): KvError {
   );
 }
 
-/** Commands that are executed despite the alarm CORRUPT. */
-const ALLOWED_DURING_CORRUPT_ALARM: ReadonlySet<CommandKind> = new Set([
-  CommandKind.alarm,
-  CommandKind.auth,
-  CommandKind.publishMember,
-  CommandKind.setTimeline,
-  CommandKind.setVoterCount,
-  CommandKind.restore,
-  // The change is already in force in consensus, so it must not fail here.
-  CommandKind.changeMember,
-  CommandKind.leaseExpire,
-  CommandKind.leaseCheckpoint,
-]);
-
 const RESTORED: Alarm = { memberId: 0n, type: AlarmType.restored, isAutomatic: false };
 
 /** The active alarms. */
@@ -148,9 +135,9 @@ export class AlarmTable {
    */
   admit(kind: CommandKind): void {
     if (this.#alarms.size === 0) return;
-    if (this.has(AlarmType.corrupt) && !ALLOWED_DURING_CORRUPT_ALARM.has(kind)) throw corrupt();
-    const grows = kind === CommandKind.put || kind === CommandKind.leaseGrant;
-    if (grows && this.has(AlarmType.noSpace)) throw noSpace();
+    const { refusedDuring } = COMMANDS[kind];
+    if (refusedDuring.includes('corrupt') && this.has(AlarmType.corrupt)) throw corrupt();
+    if (refusedDuring.includes('noSpace') && this.has(AlarmType.noSpace)) throw noSpace();
   }
 
   /** @throws KvError KV_NO_SPACE */

@@ -8,32 +8,23 @@ import { asKvError, KvError, notCapable } from './errors.js';
 /**
  * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A
  * new kind takes any free number below 64: the two highest bits of its byte are flags.
+ * `COMMANDS` in command-table.ts describes each kind.
  */
 export const CommandKind = {
   put: 1,
   deleteRange: 2,
   txn: 3,
   compact: 4,
-  /** A started member publishes its name and client URLs. Request: raftkv.store.Member. */
   publishMember: 5,
-  /** Request: LeaseGrant. */
   leaseGrant: 6,
   leaseRevoke: 7,
-  /** A lease has expired. Request: LeaseExpire. */
   leaseExpire: 8,
-  /** Records the remaining time of leases. Request: LeaseCheckpoints. */
   leaseCheckpoint: 9,
-  /** Changes users and roles. Request: see `encodeAuthCommand`. */
   auth: 32,
-  /** Raises or clears an alarm. Request: Alarm. */
   alarm: 33,
-  /** Adds, promotes, updates or removes a member. Request: MemberChange. */
   changeMember: 34,
-  /** Sets the id of the timeline, unless it has one. Request: SetTimeline. */
   setTimeline: 35,
-  /** Sets the number of voters of a self-managed cluster. Request: SetVoterCount. */
   setVoterCount: 40,
-  /** A step of the restore of a backup into the running cluster. Request: RestoreRequest. */
   restore: 41,
 } as const;
 
@@ -60,27 +51,6 @@ export const DIVERGED_ALARM_VERSION = 5;
  * commands of an earlier one.
  */
 export const FIRST_COMMAND_VERSION = 4;
-
-/** Kinds that the first version did not have, with the version that introduced them. */
-export const INTRODUCED_IN = new Map<CommandKind, number>([
-  [CommandKind.setVoterCount, SETTINGS_VERSION],
-  [CommandKind.restore, 5],
-]);
-
-/**
- * The error if not all members understand a command; otherwise null. Checked before a proposal, and
- * again when a command is applied: then members that know the kind and members that do not know it
- * have the same result.
- *
- * @param commandVersion the version of the cluster, see MemberTable
- */
-export function capabilityRefusal(kind: CommandKind, commandVersion: number): KvError | null {
-  const needed = INTRODUCED_IN.get(kind) ?? FIRST_COMMAND_VERSION;
-  if (needed <= commandVersion) return null;
-  return notCapable(
-    `command ${kind} needs command version ${needed}, the cluster has version ${commandVersion}`,
-  );
-}
 
 const KINDS: ReadonlySet<number> = new Set(Object.values(CommandKind));
 

@@ -20,13 +20,8 @@ import type { AlarmTable } from './alarms.js';
 import { type AuthStore, ROOT } from './auth/auth-store.js';
 import { type CallerPermissions, callerPermissions } from './auth/caller-permissions.js';
 import { executeAuth } from './auth/execute-auth.js';
-import {
-  AuthOperation,
-  capabilityRefusal,
-  type Command,
-  CommandKind,
-  LEASE_OWNER_VERSION,
-} from './commands.js';
+import { capabilityRefusal } from './command-table.js';
+import { AuthOperation, type Command, CommandKind, LEASE_OWNER_VERSION } from './commands.js';
 import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
 import { compareKeys } from './key.js';
 import type { StoredLease } from './lease-table.js';

@@ -1,5 +1,6 @@
 import { RestoreRequest, RestoreRequest_Step as Step } from '../rpc/generated/raftkv.status.js';
 import type { Upload } from '../rpc/generated/raftkv.store.js';
+import { COMMANDS } from './command-table.js';
 import { AuthOperation, type Command, CommandKind } from './commands.js';
 import { KvError } from './errors.js';
 import type { LeaseTable } from './lease-table.js';
@@ -11,16 +12,6 @@ export const BLOCK_BYTES = 32 * 1024;
 const RESTORE_TTL_SECONDS = 30;
 /** A later time would raise the revision above 2^52. */
 const MAX_TIME_MS = 2 ** 42;
-
-/** What a restore would discard, although the state that was saved before it lacks it. */
-const REFUSED_DURING_RESTORE: ReadonlySet<CommandKind> = new Set([
-  CommandKind.put,
-  CommandKind.deleteRange,
-  CommandKind.txn,
-  CommandKind.leaseGrant,
-  CommandKind.leaseRevoke,
-  CommandKind.auth,
-]);
 
 /** In the table `upload`: under its number (8 bytes, big-endian) a block of the backup. */
 export function blockKey(block: number): Buffer {
@@ -61,7 +52,7 @@ export class RestoreTable {
 
   /** @throws KvError KV_RESTORING */
   admit({ kind, request }: Command): void {
-    if (this.upload === undefined || !REFUSED_DURING_RESTORE.has(kind)) return;
+    if (this.upload === undefined || !COMMANDS[kind].refusedDuring.includes('restore')) return;
     if (kind === CommandKind.auth && request[0] === AuthOperation.authenticate) return;
     throw new KvError('KV_RESTORING', 'writes are refused while a backup is being restored');
   }

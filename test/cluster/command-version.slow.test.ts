@@ -23,7 +23,7 @@ after(() => cluster.destroy());
 function laterRelease(): string {
   const executable = release(cluster.directory, LATER);
   patch(executable, `COMMAND_VERSION=${COMMAND_VERSION};`, `COMMAND_VERSION=${NEXT};`);
-  patch(executable, 'INTRODUCED_IN=new Map', `INTRODUCED_IN=new Map([[4,${NEXT}]])||new Map`);
+  patch(executable, 'version:4,metricName:"Compaction"', `version:${NEXT},metricName:"Compaction"`);
   return executable;
 }
 

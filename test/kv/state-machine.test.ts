@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { AuthOperation, CommandKind, INTRODUCED_IN } from '../../src/kv/commands.js';
+import { COMMANDS } from '../../src/kv/command-table.js';
+import { AuthOperation, CommandKind, FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
 import {
@@ -41,7 +42,8 @@ test('rejects malformed commands, and applies the following ones', async () => {
   for (const kind of Object.values(CommandKind)) {
     // The first byte of an auth command is its operation.
     const request = Buffer.from(kind === CommandKind.auth ? [AuthOperation.roleAdd, 0x0f] : [0x0f]);
-    const code = INTRODUCED_IN.has(kind) ? 'KV_NOT_CAPABLE' : 'KV_MALFORMED_REQUEST';
+    const isLater = COMMANDS[kind].version > FIRST_COMMAND_VERSION;
+    const code = isLater ? 'KV_NOT_CAPABLE' : 'KV_MALFORMED_REQUEST';
     assert.equal(driver.refused(kind, request), code);
   }
   assert.equal(driver.put('a', '1'), 2);

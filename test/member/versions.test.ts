@@ -3,13 +3,13 @@ import { cpSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { saveDirectory } from '../../src/backup/save-directory.js';
+import { COMMANDS } from '../../src/kv/command-table.js';
 import {
   COMMAND_HEADER_BYTES,
   COMMAND_VERSION,
   CommandKind,
   encodeCommand,
   FIRST_COMMAND_VERSION,
-  INTRODUCED_IN,
 } from '../../src/kv/commands.js';
 import { loadState, stateWrite } from '../../src/kv/load.js';
 import { encodeMemberKey, encodeMemberRecord } from '../../src/kv/members.js';
@@ -65,8 +65,10 @@ test('a member stores a new command version at once', async (t) => {
 });
 
 test('a new kind of command is refused until all members understand it', async (t) => {
-  INTRODUCED_IN.set(CommandKind.compact, NEXT);
-  t.after(() => INTRODUCED_IN.delete(CommandKind.compact));
+  const description = COMMANDS[CommandKind.compact];
+  const { version } = description;
+  Object.assign(description, { version: NEXT });
+  t.after(() => Object.assign(description, { version }));
   const { member, home } = await startLeader(t);
   assert.equal((await put(member, 'key')).revision, 2);
   const compaction = CompactionRequest.encode({ revision: 2 });

@@ -1,4 +1,5 @@
 import type { Backup } from '../../backup/format/writer.js';
+import { COMMANDS } from '../../kv/command-table.js';
 import {
   admitForwardedCommand,
   type Command,
@@ -218,7 +219,7 @@ export class Applier implements StateMachine {
     this.pending.onApplied(entry, command, outcome);
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);
-    if (isAboutMembers(command.kind)) this.events.onMembers(command);
+    if (COMMANDS[command.kind].changesMembers) this.events.onMembers(command);
     if (command.kind === CommandKind.setTimeline) this.events.onTimeline();
     this.#checkCommandVersion();
     if (outcome instanceof KvError && outcome.code === 'KV_NOT_CAPABLE') {
@@ -350,9 +351,4 @@ export class Applier implements StateMachine {
     this.#lastStep = result.catch(() => undefined); // the caller of the step receives the error
     return result;
   }
-}
-
-function isAboutMembers(kind: CommandKind): boolean {
-  const { changeMember, publishMember, setVoterCount } = CommandKind;
-  return kind === changeMember || kind === publishMember || kind === setVoterCount;
 }

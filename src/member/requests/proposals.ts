@@ -1,4 +1,3 @@
-import { CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../../kv/results.js';
 import { SeededMap } from '../../lib/seeded-map.js';
@@ -188,18 +187,6 @@ function refusal(error: Error): MemberError {
 
 /** etcd measures a request with its envelope and request id. */
 const PROPOSAL_ENVELOPE_BYTES = 18;
-/**
- * Commands whose size no client chooses. `maxRequestBytes` does not apply: a small limit would keep
- * leases from expiring, and backups from being restored.
- */
-export const OWN_COMMANDS: ReadonlySet<CommandKind> = new Set([
-  CommandKind.publishMember,
-  CommandKind.setTimeline,
-  CommandKind.leaseExpire,
-  CommandKind.leaseCheckpoint,
-  CommandKind.restore,
-  CommandKind.alarm,
-]);
 
 /** Why a write is rejected before it is appended; null: it is not. */
 export function writeRefusal(

@@ -1,4 +1,5 @@
-import { capabilityRefusal, CommandKind, encodeCommand } from '../../kv/commands.js';
+import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
+import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
 import { OverloadedError } from '../../raft/errors.js';
@@ -9,7 +10,7 @@ import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { MemberContext } from '../context.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
-import { OWN_COMMANDS, type PendingProposals, writeRefusal } from './proposals.js';
+import { type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
 import { NO_COST, WriteCosts } from './write-costs.js';
 
@@ -58,7 +59,7 @@ export class Proposer {
     const kv = this.context.kv();
     const checked = decoded && this.#costs.check(kv, decoded, call.caller ?? null);
     const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
-    const maxRequestBytes = OWN_COMMANDS.has(kind) ? Infinity : this.context.maxRequestBytes;
+    const maxRequestBytes = COMMANDS[kind].isSizeLimited ? this.context.maxRequestBytes : Infinity;
     const refusal =
       writeRefusal(consensus, request.length, maxRequestBytes) ??
       (checked instanceof Error ? checked : null) ??

@@ -1,26 +1,10 @@
+import { COMMANDS } from '../../kv/command-table.js';
 import { AuthOperation, CommandKind } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Clock } from '../../lib/clock.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
 import type { Done } from '../api.js';
 import { MemberError } from '../errors.js';
-
-const NAMES: Readonly<Record<Exclude<CommandKind, typeof CommandKind.auth>, string>> = {
-  [CommandKind.put]: 'Put',
-  [CommandKind.deleteRange]: 'DeleteRange',
-  [CommandKind.txn]: 'Txn',
-  [CommandKind.compact]: 'Compaction',
-  [CommandKind.publishMember]: 'ClusterMemberAttrSet',
-  [CommandKind.setTimeline]: 'ClusterMemberAttrSet',
-  [CommandKind.leaseGrant]: 'LeaseGrant',
-  [CommandKind.leaseRevoke]: 'LeaseRevoke',
-  [CommandKind.leaseExpire]: 'LeaseRevoke',
-  [CommandKind.leaseCheckpoint]: 'LeaseCheckpoint',
-  [CommandKind.alarm]: 'Alarm',
-  [CommandKind.restore]: 'Restore',
-  [CommandKind.changeMember]: 'ConfChange',
-  [CommandKind.setVoterCount]: 'ConfChange',
-};
 
 const AUTH_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(AuthOperation).map(([name, operation]) => [
@@ -34,7 +18,7 @@ const AUTH_NAMES: ReadonlyMap<number, string> = new Map(
 /** The name of a command in etcd's metrics. */
 export function metricNameOf(kind: CommandKind, request: Uint8Array): string {
   if (kind === CommandKind.auth) return AUTH_NAMES.get(request[0] ?? 0) ?? 'unknown';
-  return NAMES[kind] ?? 'unknown';
+  return COMMANDS[kind].metricName;
 }
 
 /**

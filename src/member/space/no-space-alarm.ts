@@ -1,5 +1,6 @@
 import { AlarmAction, AlarmType, encodeAlarmCommand, noSpace } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
+import { COMMANDS } from '../../kv/command-table.js';
 import { CommandKind } from '../../kv/commands.js';
 import type { KvError } from '../../kv/errors.js';
 import { hasPut } from '../../kv/txn.js';
@@ -163,5 +164,5 @@ export class NoSpaceAlarm {
 function takesSpace(kind: CommandKind, request: Uint8Array): boolean {
   if (kind === CommandKind.txn) return hasPut(TxnRequest.decode(request));
   if (kind === CommandKind.restore) return RestoreRequest.decode(request).step === Step.UPLOAD;
-  return kind === CommandKind.put || kind === CommandKind.leaseGrant;
+  return COMMANDS[kind].refusedDuring.includes('noSpace');
 }
