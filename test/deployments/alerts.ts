@@ -285,6 +285,13 @@ describe('real faults', () => {
     await raftkv('alarm', 'disarm');
   });
 
+  fault('the alarm DIVERGED is raised', async () => {
+    const alarm = { action: 'ACTIVATE', alarm: 'DIVERGED', memberID: 171 };
+    await post(first, 'maintenance/alarm', alarm);
+    await fires('RaftkvDivergedAlarm', /^member ab /);
+    await raftkv('alarm', 'disarm');
+  });
+
   fault('the disk for backups becomes read-only', async () => {
     // It is busy while a backup is written.
     await eventually(() => run('mount', ['--options', 'remount,ro', backups]));

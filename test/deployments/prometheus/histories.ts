@@ -48,11 +48,6 @@ export const HISTORIES: readonly History[] = [
     firing: { 5: [], 15: ['RaftkvRestored'], 40: [] },
   },
   {
-    title: 'a member has diverged, and an operator disarms the alarm',
-    series: { 'etcd_debugging_server_alarms{alarm_type="DIVERGED",server_id="ab"}': '_x10 1x20' },
-    firing: { 5: [], 15: ['RaftkvDivergedAlarm'], 40: [] },
-  },
-  {
     title: 'one backup fails, and an hour later all do',
     series: { 'raftkv_backups_failed_total{}': '0 1x60 2+1x30' },
     firing: { 5: [], 12: [], 75: ['RaftkvBackupsFail'] },
