@@ -40,7 +40,7 @@ export function isSupersededError(thrown: unknown): thrown is MemberError {
 export async function awaitReplacement(error: Error, parts: UnusableDataParts): Promise<Error> {
   const { memberId, name, voters, clock, discovery, onWait, signal } = parts;
   const isDamaged = !isSupersededError(error);
-  // The id is among the removed ones also after a repair.
+  // A repair lists the id among the removed ones too.
   const isOwnCluster = ({ leaderId, cluster: { members, removedIds } }: MemberAnswer): boolean =>
     memberId === null
       ? members.some((member) => member.name === name && member.id !== leaderId)

@@ -117,7 +117,7 @@ function readEntries(path: string): Entry[] {
   });
 }
 
-/** Translates the notations of YAML 1.1, which etcd reads, to those of flags. */
+/** Translates a value in YAML 1.1 notation, which etcd reads, to the syntax of a flag. */
 function scalarText(flag: string, text: string): string {
   if (/^(~|null|Null|NULL)$/.test(text)) return '';
   if (isBooleanFlag(flag) === true) {

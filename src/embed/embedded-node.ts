@@ -205,8 +205,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Returns the metrics of the member in the text format of Prometheus, for the application's own
-   * endpoint. Metrics of the process are not included, so they do not collide with those of the
-   * application. It needs no leader.
+   * endpoint. Metrics of the process are not included, so they do not collide with the
+   * application's own metrics. It needs no leader.
    *
    * @throws NodeError NODE_CLOSED or NODE_FAILED; ClientError while another process takes the
    *   member over, or if the member does not answer within 5 seconds

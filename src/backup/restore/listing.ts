@@ -11,7 +11,7 @@ export interface Listing {
   readonly locations: readonly string[];
   /** Those of them that could not be restored. */
   readonly damaged: readonly string[];
-  /** Those of them that a later backup or a restore has superseded. See `candidatesAmong`. */
+  /** The files that a later backup or a restore has superseded. See `candidatesAmong`. */
   readonly superseded: readonly string[];
   /** The place is one file. */
   readonly isNamed: boolean;

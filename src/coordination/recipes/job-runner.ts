@@ -54,7 +54,7 @@ interface FailedTicks {
 
 /** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
 export class JobRunner {
-  /** Includes those of earlier leases, until their results are recorded. */
+  /** Includes attempts that began under earlier leases, until their results are recorded. */
   readonly #attempts = new Set<Attempt>();
   /** When each tick may begin again, by the revision of its record. On the monotonic clock. */
   #pauses = new Map<number, number>();

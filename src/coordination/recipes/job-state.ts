@@ -23,7 +23,7 @@ import { reservedPrefix } from './own-keys.js';
  * replicas make these decisions one after the other.
  */
 
-/** Half of the rate by which a restore raises the revision, and twice that of a busy cluster. */
+/** A restore raises the revision at twice this rate, and a busy cluster writes at half of it. */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
 /** The raise by a member whose clock is behind, and the one that etcd's documentation suggests. */

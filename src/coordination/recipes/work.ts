@@ -146,7 +146,7 @@ interface Participant {
   readonly closer: AbortController;
   readonly onFailure: (error: Error) => void;
   readonly takePart: (lease: Lease) => Promise<void>;
-  /** Resolves when all work has ended, including that of lost leases. */
+  /** Resolves when all work has ended, including work whose lease was lost. */
   readonly untilEnded: () => Promise<unknown>;
 }
 

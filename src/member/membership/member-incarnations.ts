@@ -168,7 +168,7 @@ export class MemberIncarnations implements IncarnationCheck {
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs, kv } = this.context;
     if (this.isPublished) this.onDivergence(peer);
-    // Its incarnations belong to a log that the cluster has given up.
+    // A diverged peer knows only incarnations from a log that the cluster has abandoned.
     if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (this.hasLeader || !peerHasLeader)) return;
     this.node.halt();
