@@ -45,6 +45,28 @@ function replicas(options: JobOptions = {}) {
   return { ...here, begun, done, errors, start, takes, outage };
 }
 
+test('a new job runs the ticks that pass before the cluster answers it', async () => {
+  for (const delayMs of [100, 30 * MINUTE_MS]) {
+    const { clock, done, start } = replicas();
+    clock.tick(2 * MINUTE_MS - 50 - clock.now());
+    const channels = [...'abc'].map((host) => start(undefined, { host }).channel);
+    for (const channel of channels) channel.fate = () => 'noLeader';
+    await clock.run(delayMs);
+    for (const channel of channels) channel.fate = () => 'done';
+    await clock.run(MINUTE_MS / 2);
+    assert.deepEqual(done, minutes(2, 2 + Math.floor(delayMs / MINUTE_MS)));
+  }
+});
+
+test('a job whose keys are deleted does not begin at its first tick again', async () => {
+  const { clock, done, start, join } = replicas();
+  start();
+  await clock.run(3.5 * MINUTE_MS);
+  await join().client.del('j/', { rangeEnd: 'j0' });
+  await clock.run(MINUTE_MS);
+  assert.deepEqual(done, minutes(1, 4));
+});
+
 test('deploys hand a tick over at once, and use none of its attempts', async () => {
   const { clock, begun, done, errors, start, takes } = replicas({ maxAttempts: 1 });
   let replica = start(takes(20_000));

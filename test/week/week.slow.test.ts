@@ -138,6 +138,8 @@ async function checkoutAt(url: string): Promise<string> {
 async function playWeek(service: Service, tell: (text: string) => void): Promise<void> {
   await service.startOnNewHosts(3);
   const begunAt = Date.now();
+  // A job that the cluster has not stored yet cannot survive a crash of all replicas.
+  await until('the first report begins', () => workOf(service.replicas, REPORT).length > 0);
   await setFlag(service, true);
   for (let round = 0; round < Number(WEEK_ROUNDS ?? 1); round++) {
     const events = Object.entries({ ...EVENTS, ...(WEEK_ROUNDS && RARE_EVENTS) });
@@ -152,7 +154,10 @@ async function playWeek(service: Service, tell: (text: string) => void): Promise
   tell(`${endedAt}: the end`);
   const missing = () => missingTicks(service.replicas, begunAt, endedAt);
   await until('all ticks are complete', () => missing().length === 0).catch((cause: unknown) => {
-    throw new Error(`these ticks are not complete: ${missing().join(', ')}`, { cause });
+    const ticks = missing();
+    const summary = `these ticks after ${new Date(begunAt).toISOString()} are not complete`;
+    const lines = linesAbout(service, ticks[0] ?? '').join('');
+    throw new Error(`${summary}: ${ticks.join(', ')}\n${lines}`, { cause });
   });
   const hasShare = (one: Replica) => workOf([one], TENANT).filter(isRunning).length === 2;
   await until('each replica has two tenants', () => service.running.every(hasShare));
@@ -162,13 +167,25 @@ async function playWeek(service: Service, tell: (text: string) => void): Promise
   tell(`${service.replicas.length} processes, ${interrupted.length} interrupted reports`);
 }
 
-/** Returns the path of a file with the lines of all replicas, in the order of time. */
-function saveLogs({ replicas }: Service): string {
-  const lines = replicas
+/** The lines of all replicas as JSON, in the order of time. */
+function allLines({ replicas }: Service): string[] {
+  return replicas
     .flatMap(({ name, lines }) => lines.map((line) => ({ replica: name, ...line })))
-    .sort((a, b) => a.time - b.time);
+    .sort((a, b) => a.time - b.time)
+    .map((line) => `${JSON.stringify(line)}\n`);
+}
+
+/** The lines that name the tick or its neighbors, and those about the job as a whole. */
+function linesAbout(service: Service, tick: string): string[] {
+  const times = [-TICK_MS, 0, TICK_MS].map((ms) => new Date(Date.parse(tick) + ms).toJSON());
+  const words = [...times, '"job":'];
+  return allLines(service).filter((line) => words.some((word) => line.includes(word)));
+}
+
+/** Returns the path of the file. */
+function saveLogs(service: Service): string {
   const path = join(tmpdir(), `raftkv-week-${WEEK_SEED}.log`);
-  writeFileSync(path, lines.map((line) => `${JSON.stringify(line)}\n`).join(''));
+  writeFileSync(path, allLines(service).join(''));
   return path;
 }
 

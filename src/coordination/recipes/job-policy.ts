@@ -125,7 +125,7 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
   const own = state.clocks.get(self);
   if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
   // A new job begins at the first readings.
-  if (state.cursor === undefined) return own.time + CHECKPOINT_MS;
+  if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
   // Throws for a schedule that ignores its argument, whose ticks would never become due.

@@ -67,8 +67,12 @@ export class JobRunner {
   #restoreSeenAt: number | undefined;
   /** Ends the wait of the current round. */
   #woken = new AbortController();
+  /** When `job()` was called, on the monotonic clock. Undefined once the job has had a cursor. */
+  #newSince: number | undefined;
 
-  constructor(private readonly settings: JobSettings) {}
+  constructor(private readonly settings: JobSettings) {
+    this.#newSince = settings.context.clock.now();
+  }
 
   /** Takes part until the lease is lost, or until the job is closed and its attempts have ended. */
   async takePart(lease: Lease): Promise<void> {
@@ -111,12 +115,17 @@ export class JobRunner {
     const { client, clock, process } = context;
     this.#woken = new AbortController();
     const state = await keys.readState(context, operation);
+    if (state.cursor !== undefined) this.#newSince = undefined;
     if (await this.#reconcileAttempts(operation, lease, state)) return;
 
     const now = process.unixMs();
     const publishInMs = clockDueAt(schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      const stamp = JSON.stringify({ time: now, clusterId: state.clusterId, host: process.host });
+      // A new job begins at its first readings. They give the time of the call, because a tick can
+      // pass before the cluster answers.
+      const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
+      const time = now - ageMs;
+      const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
       const options = { lease: lease.leaseId };
       await client.put(keys.clocks + lease.id, stamp, options, operation.repeatable);
       return;
