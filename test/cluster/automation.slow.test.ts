@@ -126,15 +126,25 @@ scenario(
 );
 
 scenario(
-  'six replicas on three hosts survive the loss of a host from the start',
+  'six replicas on three hosts survive the loss of a host from the start, and then of another',
   [],
   async (replicas) => {
     const all = await replicas.create(6);
     all.forEach((replica, place) => (replica.peerHost = `127.0.0.${1 + (place >> 1)}`));
     await replicas.run(all);
 
-    await Promise.all(all.slice(0, 2).map((replica) => replica.kill()));
-    await writes(all[2] as Replica);
+    const [first, second, third] = [all.slice(0, 2), all.slice(2, 4), all.slice(4)];
+    await Promise.all(first.map((replica) => replica.kill()));
+    const witness = second[0] as Replica;
+    await writes(witness);
+
+    // If a host has got the lost vote, that host fails next.
+    await sleep(AWAY_MS);
+    const voters = await replicas.voters(witness);
+    const next = voters.filter((voter) => second.includes(voter)).length > 1 ? second : third;
+    await Promise.all(next.map((replica) => replica.kill()));
+    await replicas.run(first);
+    await writes(first[0] as Replica);
   },
   process.platform !== 'linux' && 'needs the loopback addresses of Linux',
 );

@@ -50,6 +50,7 @@ const namesOf = (members: readonly MemberHealth[]) =>
     .join(' ');
 
 const LEAVING = 'temporary stopping';
+const XY = 'a zone=x, b zone=y, d learner zone=x';
 
 for (const [title, text, expected, voters = 3] of [
   ['keeps a second replica a learner', 'a, b learner', 'no change'],
@@ -113,7 +114,19 @@ for (const [title, text, expected, voters = 3] of [
     'a zone=x, b learner zone=y, c zone=x, d zone=y',
     'no change',
   ],
-  ['prefers health to zones', 'a zone=x, b zone=y, c zone=z silent=5, d learner zone=x', 'a b d'],
+  ['waits before a zone gets a majority', `${XY}, c zone=z silent=599`, 'no change'],
+  ['waits before a host gets a majority', 'a, b, c silent=599, d learner at=a', 'no change'],
+  [
+    'waits before a zone gets three of five votes',
+    `${XY}, e zone=x, f zone=y, c zone=z silent=599`,
+    'no change',
+    5,
+  ],
+  ['gives a zone a majority in the end', `${XY}, c zone=z silent=600`, 'a b d'],
+  ['gives a zone a majority if a voter stops', `${XY}, c zone=z stopping`, 'a b d'],
+  ['replaces a voter within its zone', `${XY}, c zone=z silent=5, e learner zone=z`, 'a b e'],
+  ['does not wait if a zone has a majority already', `${XY}, c zone=y silent=5`, 'a b d'],
+  ['does not wait to go down to one voter', `${XY}, c zone=z silent=5`, 'a', 1],
 ] as const) {
   test(`the leader ${title}`, () => {
     const members = membersOf(text);

@@ -1,5 +1,6 @@
 import { hasAnyOf, type MemberRecord } from '../../kv/members.js';
-import { failureDomainOf, hostOf, toleranceOf } from '../../lib/voters.js';
+import { groupBy } from '../../lib/group-by.js';
+import { failureDomainOf, hostOf, majorityOf, toleranceOf } from '../../lib/voters.js';
 import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
 
 /*
@@ -9,6 +10,8 @@ import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
 
 /** A voter that is not healthy for this long loses its vote, if a learner can take it. */
 const REPLACE_AFTER = 5;
+/** It keeps its vote this long if the replacement would give one zone a majority. */
+const ZONE_MAJORITY_AFTER = 600;
 /** A silent learner is removed after this time if it will not return. */
 const REMOVE_GONE_AFTER = 1;
 const REMOVE_TEMPORARY_AFTER = 30;
@@ -41,6 +44,19 @@ export interface VoterSettings {
 /** The voters that the cluster should have now. None if all members leave. */
 export function wantedVoters(
   members: readonly MemberHealth[],
+  settings: VoterSettings,
+): MemberHealth[] {
+  const present = members.filter(({ isLearner }) => !isLearner);
+  const best = bestVoters(members, settings);
+  // If a zone with a majority fails, the cluster stays down even when all other zones are back.
+  const concentratesVotes =
+    settings.knowsZones && best.length > 1 && hasZoneMajority(best) && !hasZoneMajority(present);
+  return concentratesVotes && mustWait(members, best, ZONE_MAJORITY_AFTER) ? present : best;
+}
+
+/** Prefers healthy members, and spreads the votes over zones and hosts. */
+function bestVoters(
+  members: readonly MemberHealth[],
   { voters, knowsZones }: VoterSettings,
 ): MemberHealth[] {
   const candidates = members.filter(isCandidate);
@@ -67,14 +83,28 @@ export function wantedVoters(
 /** Whether the leader should go from the present voters to `wanted` now. */
 export function isChangeDue(members: readonly MemberHealth[], wanted: MemberHealth[]): boolean {
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const mayBeRestarting = (voter: MemberHealth) =>
-    !voter.isHealthy && voter.unhealthyFor < REPLACE_AFTER && !hasReturned(voter, members);
-  // A voter that is about to stop has no time to wait for another one.
-  const mustWait =
-    !voters.some(isStopping) &&
-    voters.some((voter) => !wanted.includes(voter) && mayBeRestarting(voter));
   const canCommit = toleranceOf([voters, wanted], isHealthy) >= 0;
-  return movedVotes(members, wanted).length > 0 && canCommit && !mustWait;
+  const isChange = movedVotes(members, wanted).length > 0;
+  return isChange && canCommit && !mustWait(members, wanted, REPLACE_AFTER);
+}
+
+/** Whether a voter that would lose its vote failed less than `limit` ago, and so may return. */
+function mustWait(
+  members: readonly MemberHealth[],
+  wanted: readonly MemberHealth[],
+  limit: number,
+): boolean {
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  // A voter that is about to stop has no time to wait for another one.
+  if (voters.some(isStopping)) return false;
+  const mayReturn = (voter: MemberHealth) =>
+    !voter.isHealthy && voter.unhealthyFor < limit && !hasReturned(voter, members);
+  return voters.some((voter) => !wanted.includes(voter) && mayReturn(voter));
+}
+
+function hasZoneMajority(voters: readonly MemberHealth[]): boolean {
+  const zones = [...groupBy(voters, failureDomainOf).values()];
+  return zones.some((zone) => zone.length >= majorityOf(voters.length));
 }
 
 /** The members that get or lose a vote on the way to `wanted`. */
@@ -82,7 +112,9 @@ export function movedVotes(
   members: readonly MemberHealth[],
   wanted: readonly MemberHealth[],
 ): MemberHealth[] {
-  return members.filter((member) => member.isLearner === wanted.includes(member));
+  const promoted = members.filter((member) => member.isLearner && wanted.includes(member));
+  const demoted = members.filter((member) => !member.isLearner && !wanted.includes(member));
+  return [...promoted, ...demoted];
 }
 
 /** Why the cluster should remove `member` now. Null: it should not. */
