@@ -1,8 +1,9 @@
 // Runs tests:
-//   node test/run.js --quick                   all *.test.ts except *.slow.test.ts (`npm test`)
-//   node test/run.js --slow --except=clients   all *.slow.test.ts, without those in some folders
-//   node test/run.js kv raft/log.test.ts       folders and files, quick and slow
-//   node test/run.js lease                     tests whose file or title has this word
+//   node test/run.js --quick               all *.test.ts except *.slow.test.ts (`npm test`)
+//   node test/run.js --slow                the *.slow.test.ts that `.ci/run` runs
+//   node test/run.js --nightly             those that `.ci/run nightly` runs
+//   node test/run.js kv raft/log.test.ts   folders and files of all kinds
+//   node test/run.js lease                 tests whose file or title has this word
 // Quick tests share a process per folder. Slow ones have a process for each file. Other options go
 // to Node's test runner: --concurrency=1 runs one process at a time.
 import { spawnSync } from 'node:child_process';
@@ -19,28 +20,58 @@ const root = dirname(fileURLToPath(import.meta.url));
 const project = dirname(root);
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
-const EXCEPT = '--except=';
-/** These begin first, so that no long process runs alone at the end. Folders and files. */
-const LONGEST = [
-  'simulation',
-  'week',
-  'cluster/automation.slow.test.ts',
+/**
+ * Slow tests that repeat with more seeds, or with real processes, what other tests check. Folders
+ * and files, the longest first.
+ */
+const NIGHTLY = [
+  'cluster/rollback.slow.test.ts',
+  'power-failure',
   'cluster/self-managed.slow.test.ts',
+  'simulation/seeds.slow.test.ts',
+  'cluster/automation.slow.test.ts',
+  'cluster/membership.slow.test.ts',
+  'cluster/faults.slow.test.ts',
+  'storm',
+  'week',
+  'cluster/slow-links.slow.test.ts',
+  'cluster/timeline.slow.test.ts',
+  'cluster/second-cluster.slow.test.ts',
+  'simulation/self-managed/mutations.slow.test.ts',
+  'names',
+  'coordination/remote.slow.test.ts',
+  'cluster/majority.slow.test.ts',
+  'cluster/damaged-log.slow.test.ts',
+  'cluster/copied-directory.slow.test.ts',
+  'cluster/waiting-replicas.slow.test.ts',
+  'bench',
+  'cluster/replace.slow.test.ts',
+  'embed/coordinator-contract.slow.test.ts',
+];
+/** These begin first, so that no long process runs alone at the end. */
+const LONGEST = [
+  ...NIGHTLY,
   'compare',
   'console/console.slow.test.ts',
-  'cluster/faults.slow.test.ts',
-  'cluster/membership.slow.test.ts',
-  'power-failure',
-  'cluster/slow-links.slow.test.ts',
-  'storm',
+  'simulation',
   'cluster/backup.slow.test.ts',
   'package',
   'member',
 ];
+const KINDS = ['--quick', '--slow', '--nightly'];
 
 const isSlow = (file) => file.endsWith('.slow.test.ts');
 /** The path of a test below this folder, with slashes on all systems. */
 const placeOf = (file) => relative(root, file).replaceAll(sep, '/');
+const isWithin = (place, folderOrFile) => `${place}/`.startsWith(`${folderOrFile}/`);
+
+/** The option that selects a file. Tests in `clients` download programs, and have none. */
+function kindOf(file) {
+  const place = placeOf(file);
+  if (!isSlow(file)) return '--quick';
+  if (isWithin(place, 'clients')) return null;
+  return NIGHTLY.some((nightly) => isWithin(place, nightly)) ? '--nightly' : '--slow';
+}
 
 function testsBelow(folder) {
   return readdirSync(folder, { recursive: true })
@@ -67,7 +98,7 @@ function mayMatch(file, pattern) {
 
 /** Writes a program for a test process. Node.js starts them in the order of their names. */
 function writeProgram(place, code) {
-  const rank = LONGEST.findIndex((long) => `${place}/`.startsWith(`${long}/`));
+  const rank = LONGEST.findIndex((long) => isWithin(place, long));
   const order = String(rank < 0 ? LONGEST.length : rank).padStart(2, '0');
   const program = join(folder, `${order}-${place.replaceAll('/', '-')}.js`);
   writeFileSync(program, code);
@@ -100,18 +131,12 @@ const argv = process.argv.slice(2);
 const words = argv.filter((argument) => !argument.startsWith('--'));
 const places = words.map((word) => word.replaceAll(sep, '/').replace(/^test\//, ''));
 const pattern = places.every((place) => existsSync(join(root, place))) ? null : patternOf(places);
-const excluded = (argv.find((option) => option.startsWith(EXCEPT)) ?? EXCEPT)
-  .slice(EXCEPT.length)
-  .split(',');
-const own = ['--quick', '--slow'];
-const options = argv.filter(
-  (option) => option.startsWith('--') && !own.includes(option) && !option.startsWith(EXCEPT),
-);
+const kinds = argv.filter((option) => KINDS.includes(option));
+const options = argv.filter((option) => option.startsWith('--') && !KINDS.includes(option));
 const files = (places.length > 0 && !pattern ? places : ['.'])
   .flatMap(testsOf)
   .filter((file) => !pattern || mayMatch(file, pattern))
-  .filter((file) => !excluded.includes(placeOf(file).split('/')[0]))
-  .filter((file) => (isSlow(file) ? !argv.includes('--quick') : !argv.includes('--slow')));
+  .filter((file) => kinds.length === 0 || kinds.includes(kindOf(file)));
 if (files.length === 0) {
   console.error(`no test found in ${places.join(', ')}`);
   process.exit(1);

@@ -1,5 +1,4 @@
-# Runs .ci/run, which also runs on your own machine. It tests the upgrade from the last release,
-# and the last step that from the last one.
+# Runs .ci/run for each change, and `.ci/run nightly` each night. Both also run on your own machine.
 name: CI
 
 on:
@@ -7,12 +6,14 @@ on:
     branches: [main]
     tags: ['v*']
   pull_request:
+  schedule:
+    - cron: '17 2 * * *'
 
 permissions:
   contents: read
 
 concurrency:
-  group: ${{ github.workflow }}-${{ github.ref }}
+  group: ${{ github.workflow }}-${{ github.event_name }}-${{ github.ref }}
   cancel-in-progress: true
 
 jobs:
@@ -35,8 +36,12 @@ jobs:
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends strace nginx-light
           npm run etcd
-      - run: .ci/run
+      - if: github.event_name != 'schedule'
+        run: .ci/run
+      - if: github.event_name == 'schedule'
+        run: .ci/run nightly
       - name: Upgrade from the last release, if there is one
+        if: github.event_name == 'schedule'
         run: |
           if release=$(git describe --tags --abbrev=0 --match 'v*' HEAD^); then
             npm run test:upgrade -- "$release"
