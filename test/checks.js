@@ -1,13 +1,18 @@
-// Runs scripts of package.json at the same time: node test/checks.js lint:code format:check
-// Prints the output of each when it has ended.
+// `npm run lint` runs all checks, and `npm run lint -- types format` some of them.
 import { spawn } from 'node:child_process';
 import console from 'node:console';
 import process from 'node:process';
 
-function check(name) {
+/** The checks of a stage run at the same time. The quickest stage comes first. */
+const STAGES = [
+  { api: 'typedoc --emit none', types: 'tsc --noEmit && tsc --noEmit -p src/console' },
+  { imports: 'depcruise src', unused: 'knip --no-gitignore', format: 'prettier --check .' },
+  { code: 'eslint .' },
+];
+
+function run(command) {
   return new Promise((resolve) => {
-    // On Windows, `npm` is a script that only a shell can start.
-    const child = spawn(`npm run --silent ${name}`, {
+    const child = spawn(command, {
       shell: true,
       stdio: ['ignore', 'pipe', 'pipe'],
     });
@@ -15,14 +20,26 @@ function check(name) {
     for (const stream of [child.stdout, child.stderr]) {
       stream.on('data', (chunk) => (output += String(chunk)));
     }
-    child.once('error', (error) => resolve({ name, output: error.message, hasPassed: false }));
-    child.once('close', (code) => resolve({ name, output, hasPassed: code === 0 }));
+    child.once('error', (error) => resolve({ output: error.message, hasPassed: false }));
+    child.once('close', (code) => resolve({ output, hasPassed: code === 0 }));
   });
 }
 
-const done = process.argv.slice(2).map(async (name) => {
-  const { output, hasPassed } = await check(name);
+async function check([name, command]) {
+  const { output, hasPassed } = await run(command);
   console.log(`${name}: ${hasPassed ? 'passed' : 'FAILED'}\n${output}`);
   return hasPassed;
-});
-process.exitCode = (await Promise.all(done)).every(Boolean) ? 0 : 1;
+}
+
+const known = STAGES.flatMap((stage) => Object.keys(stage));
+const names = process.argv.length > 2 ? process.argv.slice(2) : known;
+if (!names.every((name) => known.includes(name))) {
+  console.error(`expected some of ${known.join(', ')}, found ${names.join(', ')}`);
+  process.exit(2);
+}
+await import('../proto/generate.js');
+for (const stage of STAGES) {
+  const chosen = Object.entries(stage).filter(([name]) => names.includes(name));
+  const results = await Promise.all(chosen.map(check));
+  if (results.includes(false)) process.exit(1);
+}

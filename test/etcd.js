@@ -1,5 +1,5 @@
 // Finds the release of etcd whose behaviour raftkv has (ETCD_VERSION in src/lib/version.ts), for
-// tests and tools. `npm run etcd` builds it from its Go modules and prints the folder of its
+// tests and tools. `node test/etcd.js` builds it from its Go modules and prints the folder of its
 // programs.
 import { spawnSync } from 'node:child_process';
 import console from 'node:console';
@@ -34,7 +34,7 @@ function releaseOf(program) {
 /**
  * Puts the programs of etcd first in the PATH, so that everything that starts `etcd` or `etcdctl`
  * gets this release: those in the folder ETCD_PROGRAMS, else those that are in the PATH already,
- * else those that `npm run etcd` has built.
+ * else those that `node test/etcd.js` has built.
  *
  * @returns whether there are any. If not, the PATH may still contain an earlier release
  */

@@ -2,6 +2,7 @@
 //   node test/run.js --quick               all *.test.ts except *.slow.test.ts (`npm test`)
 //   node test/run.js --slow                the *.slow.test.ts that `.ci/run` runs
 //   node test/run.js --nightly             those that `.ci/run nightly` runs
+//   node test/run.js --clients             those that download and build other programs
 //   node test/run.js kv raft/log.test.ts   folders and files of all kinds
 //   node test/run.js lease                 tests whose file or title has this word
 // Quick tests share a process per folder. Slow ones have a process for each file. Other options go
@@ -20,6 +21,7 @@ const root = dirname(fileURLToPath(import.meta.url));
 const project = dirname(root);
 /** A process that takes longer fails, so that a test which hangs does not block the others. */
 const PROCESS_TIMEOUT_MS = 480_000;
+const CLIENTS_TIMEOUT_MS = 3_600_000;
 /**
  * Slow tests that repeat with more seeds, or with real processes, what other tests check. Folders
  * and files, the longest first.
@@ -58,18 +60,18 @@ const LONGEST = [
   'package',
   'member',
 ];
-const KINDS = ['--quick', '--slow', '--nightly'];
+const KINDS = ['--quick', '--slow', '--nightly', '--clients'];
 
 const isSlow = (file) => file.endsWith('.slow.test.ts');
 /** The path of a test below this folder, with slashes on all systems. */
 const placeOf = (file) => relative(root, file).replaceAll(sep, '/');
 const isWithin = (place, folderOrFile) => `${place}/`.startsWith(`${folderOrFile}/`);
 
-/** The option that selects a file. Tests in `clients` download programs, and have none. */
+/** The option that selects a file. */
 function kindOf(file) {
   const place = placeOf(file);
   if (!isSlow(file)) return '--quick';
-  if (isWithin(place, 'clients')) return null;
+  if (isWithin(place, 'clients')) return '--clients';
   return NIGHTLY.some((nightly) => isWithin(place, nightly)) ? '--nightly' : '--slow';
 }
 
@@ -153,12 +155,13 @@ const scripts = [
 ];
 if (files.some(isSlow) && !findEtcd()) {
   console.log(
-    'etcd 3.7 is not installed, so tests that need it are skipped. `npm run etcd` builds it.',
+    'etcd 3.7 is not installed, so tests that need it are skipped. `node test/etcd.js` builds it.',
   );
 }
 // Tests wait for the disk. Slow ones spend about half of their time on elections and timeouts.
 const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
 const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
+if (kinds.includes('--clients')) flags.push('--concurrency=1', `--timeout=${CLIENTS_TIMEOUT_MS}`);
 if (pattern) {
   const reporter = pathToFileURL(join(root, 'matching-reporter.js')).href;
   flags.push(`--name-pattern=${pattern}`, `--reporter=${reporter}`);

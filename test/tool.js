@@ -9,6 +9,7 @@ import { fileURLToPath, pathToFileURL } from 'node:url';
 import { compiled } from './compiled.js';
 import { findEtcd } from './etcd.js';
 
+process.setSourceMapsEnabled(true);
 findEtcd();
 const [name] = process.argv.splice(2, 1);
 const folder = await compiled(dirname(dirname(fileURLToPath(import.meta.url))));

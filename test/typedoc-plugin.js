@@ -1,5 +1,5 @@
 // Completes the reference, and compares the public declarations with the API reports in
-// docs/reference. Under `npm run api:rewrite` it writes those files instead.
+// docs/reference. Under `npm run rewrite` it writes those files instead.
 import { readFileSync, writeFileSync } from 'node:fs';
 import process from 'node:process';
 import { createPatch } from 'diff';
@@ -11,7 +11,7 @@ const INTRODUCTION = `# API report
 
 This page lists the public declarations that applications use, so that each change of the API shows
 in a review. Those of \`raftkv/etcd\` have [a page of their own](api-report-etcd.md).
-\`npm run api:rewrite\` writes both, and \`npm run lint\` checks them. \`npm run docs\` builds the
+\`npm run rewrite\` writes both, and \`npm run lint\` checks them. \`npx typedoc\` builds the
 reference, which also has the comments.
 `;
 const ETCD_INTRODUCTION = `# API report of raftkv/etcd
@@ -84,11 +84,11 @@ function describeServerOptions(project, options) {
 
 function checkReport(page, introduction, modules, logger) {
   const report = [introduction, ...modules.map(section)].join('\n');
-  if (process.env.npm_lifecycle_event === 'api:rewrite') writeFileSync(page, report);
+  if (process.env.npm_lifecycle_event === 'rewrite') writeFileSync(page, report);
   const committed = readFileSync(page, 'utf8');
   if (report === committed) return;
   const patch = createPatch(page, committed, report);
-  logger.error(`The API has changed. If you intend this, run npm run api:rewrite.\n${patch}`);
+  logger.error(`The API has changed. If you intend this, run npm run rewrite.\n${patch}`);
 }
 
 function section({ name, children }) {

@@ -35,7 +35,7 @@ jobs:
         run: |
           sudo apt-get update
           sudo apt-get install -y --no-install-recommends strace nginx-light
-          npm run etcd
+          node test/etcd.js
       - if: github.event_name != 'schedule'
         run: .ci/run
       - if: github.event_name == 'schedule'

@@ -36,9 +36,9 @@ ${(await Promise.all(chapters)).join('')}`;
 test('docs/reference/commands.md matches the help of the commands', async () => {
   const file = join(root, 'docs', 'reference', 'commands.md');
   const reference = await commandReference();
-  // `npm run commands:rewrite`
-  if (process.env['npm_lifecycle_event'] === 'commands:rewrite') writeFileSync(file, reference);
-  assert.equal(readFileSync(file, 'utf8'), reference, 'run npm run commands:rewrite');
+  // `npm run rewrite`
+  if (process.env['npm_lifecycle_event'] === 'rewrite') writeFileSync(file, reference);
+  assert.equal(readFileSync(file, 'utf8'), reference, 'run npm run rewrite');
 });
 
 test('prints help for all commands, a group and a command', async () => {

@@ -330,7 +330,7 @@ export function etcdRelease(): string {
  */
 export function cannotCompare(): string | false {
   const wanted = withoutPatch(ETCD_VERSION);
-  return withoutPatch(etcdRelease()) !== wanted && `needs etcd ${wanted}: npm run etcd`;
+  return withoutPatch(etcdRelease()) !== wanted && `needs etcd ${wanted}: node test/etcd.js`;
 }
 
 const running = new Set<ChildProcess>();

@@ -30,7 +30,7 @@ const HELP = `Sends the same random requests to etcd (left) and raftkv (right), 
   --sequences N   sequences of each subject (depends on the subject)
   --members N     members of each cluster, unless the subject decides (1)
   --shrink N      seconds to search for a shorter sequence after a difference (120)
-  --etcd DIR      directory of the etcd program (npm run etcd, which needs Go)
+  --etcd DIR      directory of the etcd program (node test/etcd.js, which needs Go)
   --self          compares etcd with etcd, to test the comparison
 
 raftkv runs with --join, except for the subjects that change members by hand.

@@ -1,4 +1,5 @@
-// `npm run fixtures` runs a cluster of this build, and writes the fixtures of its version.
+// `node test/tool.js compatibility` runs a cluster of this build, and writes the fixtures of its
+// version.
 import assert from 'node:assert/strict';
 import { execFileSync } from 'node:child_process';
 import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';

@@ -121,7 +121,7 @@ async function followerAfter(t: TestContext, messages: readonly Recorded[], clus
   return member;
 }
 
-test('the current version has fixtures: `npm run fixtures` writes them', () => {
+test('the current version has fixtures: `node test/tool.js compatibility` writes them', () => {
   assert.ok(readdirSync(RELEASES).includes(VERSION));
 });
 

@@ -23,8 +23,8 @@ Names with \`experimental-\` in front mean the same. The log contains a line for
 
 ${unsupportedReference()}`;
 
-// `npm run config:rewrite` makes the two anew.
-if (process.env['npm_lifecycle_event'] === 'config:rewrite') {
+// `npm run rewrite` makes the two anew.
+if (process.env['npm_lifecycle_event'] === 'rewrite') {
   const [introduction = ''] = read('README.md').split(TABLE_HEADING);
   writeFileSync(join(folder, 'README.md'), introduction + TABLE_HEADING + tables);
   writeFileSync(join(folder, 'raftkv.example.yaml'), exampleFile());
@@ -38,7 +38,7 @@ async function load(...args: string[]): Promise<ServerConfig> {
 
 test('the tables in config/README.md are up to date', () => {
   const [, current] = read('README.md').split(TABLE_HEADING);
-  assert.equal(current, tables, 'run npm run config:rewrite');
+  assert.equal(current, tables, 'run npm run rewrite');
 });
 
 test('config/raftkv.example.yaml is up to date', () => {

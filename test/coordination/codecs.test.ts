@@ -5,7 +5,7 @@ import { bytes, type Codec, type Coordinator, json, text } from '../../src/clien
 import { settle } from '../manual-clock.js';
 import { world } from './support.js';
 
-/* The codec decides the type. `npm run typecheck` fails if an expected error is missing. */
+/* The codec decides the type. `npm run lint -- types` fails if an expected error is missing. */
 
 const Flag = z.object({ isOn: z.boolean(), percent: z.number().max(100).default(100) });
 const BAD_VALUE = { code: 'COORDINATION_BAD_VALUE', maybeApplied: false };

@@ -2,7 +2,7 @@ import { randomInt } from 'node:crypto';
 import { parseArgs } from 'node:util';
 import { runSeeds, TARGET_NAMES, type TargetName, TARGETS } from './targets.js';
 
-const USAGE = `npm run fuzz -- [options]
+const USAGE = `node test/tool.js fuzz [options]
 
 Sends random valid and invalid input to a server, and checks it after each seed. Prints the command that repeats a failure.
 

@@ -37,12 +37,12 @@ async function timeout(signal: AbortSignal): Promise<never> {
 }
 
 function replayCommand(name: TargetName, first: number, seed: number): string {
-  const alone = `npm run fuzz -- --target ${name} --seed ${seed}`;
+  const alone = `node test/tool.js fuzz --target ${name} --seed ${seed}`;
   const seeds = seed - first + 1;
   // The server keeps its state, so the seeds before may matter.
   return seeds === 1
     ? alone
-    : `${alone}\n  npm run fuzz -- --target ${name} --from ${first} --seeds ${seeds}`;
+    : `${alone}\n  node test/tool.js fuzz --target ${name} --from ${first} --seeds ${seeds}`;
 }
 
 /**

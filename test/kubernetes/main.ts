@@ -7,7 +7,7 @@ import { type Results, runStorageTests } from './storage-tests.js';
 
 const HELP = `Runs Kubernetes on raftkv.
 
-  npm run test:kubernetes -- [options]
+  node test/tool.js kubernetes [options]
 
 Kubernetes' own storage tests run with etcd and with raftkv. raftkv must pass all that etcd passes. Then an API server runs on three
 members whose leaders are killed and paused; nothing that it has acknowledged may be lost.
@@ -19,7 +19,7 @@ members whose leaders are killed and paused; nothing that it has acknowledged ma
 
 raftkv runs with --join. CLUSTER_BOOTSTRAP=static in the environment selects --initial-cluster.
 
-Needs Go 1.26 or newer, kubectl, etcd 3.7 (npm run etcd) and a built raftkv. The first run downloads and compiles Kubernetes, which takes
+Needs Go 1.26 or newer, kubectl, etcd 3.7 (node test/etcd.js) and a built raftkv. The first run downloads and compiles Kubernetes, which takes
 10 minutes of CPU time and 2 GB of disk. The exit code is 0 if raftkv passed.`;
 
 const PACKAGES = ['etcd3', 'cacher', 'storagebackend/factory'];

@@ -3,7 +3,7 @@ import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { recordLife, whyNoRecording } from './recording.js';
 import { cutAllAtOnce, cutAnywhere, damageWithout, NEEDLESS, syncPlacesIn } from './replay.js';
 
-const USAGE = `npm run power-failure -- [options]
+const USAGE = `node test/tool.js power-failure [options]
 
 Records a cluster, and replays what is left of its members when the power goes (test/power-failure).
 

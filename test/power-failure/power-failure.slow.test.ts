@@ -31,7 +31,7 @@ import {
  * in the program. Each time a promise must break.
  */
 
-/** `npm run power-failure` makes more. */
+/** `node test/tool.js power-failure` makes more. */
 const CUTS_PER_MEMBER = 100;
 
 const skip = whyNoRecording();

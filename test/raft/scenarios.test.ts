@@ -9,11 +9,8 @@ const folder = join(dirname(fileURLToPath(import.meta.url)), 'scenarios');
 const files = readdirSync(folder)
   .filter((file) => file.endsWith('.txt'))
   .sort();
-/**
- * Set by `npm run scenarios:rewrite`: what is seen becomes what is expected, for a human to read in
- * the diff.
- */
-const isRewriting = process.env['npm_lifecycle_event'] === 'scenarios:rewrite';
+/** The actual output replaces the expected one in the files. Review the diff afterwards. */
+const isRewriting = process.env['REWRITE'] === '1';
 
 for (const file of files) {
   test(`scenario ${file.replace('.txt', '')}`, async () => {

@@ -5,7 +5,7 @@ import { parseArgs } from 'node:util';
 import { planOf, TROUBLES } from './plan.js';
 import { DEFAULT_MAX_TURN_MS, runStorm } from './storm.js';
 
-const USAGE = `npm run storm -- [options]
+const USAGE = `node test/tool.js storm [options]
 
 Troubles three real members with hostile clients and faults, while an honest client works. Prints
 each violated assertion and the command that repeats the storm. Needs Linux and \`npm run build\`.
@@ -81,7 +81,7 @@ function commandOf(seed: number): string {
     (name) => options[name] !== undefined,
   );
   return [
-    `npm run storm -- --seed ${seed}`,
+    `node test/tool.js storm --seed ${seed}`,
     ...kept.map((name) => `--${name} ${options[name]}`),
   ].join(' ');
 }

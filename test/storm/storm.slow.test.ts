@@ -4,7 +4,7 @@ import { TEST_TIMEOUT_MS } from '../cluster/harness.js';
 import { planOf } from './plan.js';
 import { runStorm } from './storm.js';
 
-/* Short storms. `npm run storm` tries other troubles and combinations. */
+/* Short storms. `node test/tool.js storm` tries other troubles and combinations. */
 
 const SEED = 1;
 /** Without limits these troubles cause turns of seconds. A slow machine must not fail the test. */
@@ -17,7 +17,7 @@ async function assertSurvives(t: TestContext, troubles: readonly string[]): Prom
   assert.deepEqual(
     violations,
     [],
-    `${violations.join('\n')}\nnpm run storm -- --seed ${SEED} --only ${troubles.join()}`,
+    `${violations.join('\n')}\nnode test/tool.js storm --seed ${SEED} --only ${troubles.join()}`,
   );
 }
 
