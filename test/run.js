@@ -47,6 +47,7 @@ const NIGHTLY = [
   'cluster/copied-directory.slow.test.ts',
   'cluster/waiting-replicas.slow.test.ts',
   'bench',
+  'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
   'embed/coordinator-contract.slow.test.ts',
 ];

@@ -5,10 +5,7 @@ import type { BackupPlan } from '../../src/config/backups.js';
 import { raisedRevision } from '../../src/kv/raise-revision.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
-import { SimDisk } from '../../src/testing/simulation/disk.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { Machine, Scheduler } from '../../src/testing/simulation/scheduler.js';
-import { Volume } from '../../src/testing/simulation/volume.js';
 import { ManualClock } from '../manual-clock.js';
 
 export const NAMES = ['a', 'b', 'c'];
@@ -24,18 +21,6 @@ export interface File {
   /** The numbers of all changes that it has. */
   readonly changes: readonly number[];
   isDamaged: boolean;
-}
-
-/** An empty disk in memory. */
-export class InstantDisk extends SimDisk {
-  constructor(random: SeededRandom) {
-    const speed = { writeMs: 1, syncMs: 1 };
-    super(new Scheduler({ random }), new Machine(0, 'new'), new Volume(random), speed);
-  }
-
-  override later(_delayMs: number, _label: string, run: () => void): void {
-    queueMicrotask(run);
-  }
 }
 
 /** The data of a cluster, as the schedules of its members see them. */

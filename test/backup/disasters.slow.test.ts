@@ -14,7 +14,8 @@ import { kvDatabase } from '../../src/storage/disk.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
 import { RESTORED } from '../cluster/restore.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
-import { type File, InstantDisk, NAMES, World } from './disaster-world.js';
+import { InstantDisk } from '../storage/instant-disk.js';
+import { type File, NAMES, World } from './disaster-world.js';
 
 const DISASTERS = 6;
 const [FIRST_SEED = 1, LAST_SEED = FIRST_SEED] = (process.env['DISASTER_SEEDS'] ?? '1-30')

@@ -17,7 +17,7 @@ async function allFail(calls: readonly (() => unknown)[], error: object): Promis
 }
 
 test('an unknown option is an error in every call, before a request is sent', async () => {
-  const { coordinator: c, channel } = world().join();
+  const { coordinator: c, channel } = (await world()).join();
   const [map, registration] = [await c.mirror('m'), await c.register('r', 'v')];
   const job = c.job('j', () => null, work);
   await settle();
@@ -72,7 +72,7 @@ test('an unknown option is an error in every call, before a request is sent', as
 });
 
 test('an argument that could be misread is an error, before a request is sent', async () => {
-  const { coordinator: c, channel } = world().join();
+  const { coordinator: c, channel } = (await world()).join();
   const missing = undefined as never;
   await allFail(
     [
@@ -115,7 +115,7 @@ test('an argument that could be misread is an error, before a request is sent', 
 });
 
 test('the client for the etcd API rejects unknown options too', async () => {
-  const { client, channel } = world().join();
+  const { client, channel } = (await world()).join();
   const endpoints = ['127.0.0.1:1'];
   await allFail(
     [

@@ -7,8 +7,8 @@ import { codeOf, never, watched, world } from './support.js';
 const itemsUpTo = (count: number) => Array.from({ length: count }, (_, index) => `t${index}`);
 
 /** Replicas whose work takes `stopMs` to stop. It fails the test if an item has two owners. */
-function replicas(stopMs: (item: string) => number = () => 0) {
-  const here = world();
+async function replicas(stopMs: (item: string) => number = () => 0) {
+  const here = await world();
   const owners = new Map<string, AssignedItem>();
   const errors: unknown[] = [];
   const counts = { starts: 0 };
@@ -38,7 +38,7 @@ function replicas(stopMs: (item: string) => number = () => 0) {
 }
 
 test('only the items of the replica that comes or goes move, with one lease each', async () => {
-  const { cluster, counts, start, run } = replicas();
+  const { cluster, counts, start, run } = await replicas();
   const items = itemsUpTo(200);
   const all = [];
   for (const sizes of [[200], [100, 100], [67, 67, 66], [50, 50, 50, 50]]) {
@@ -59,7 +59,7 @@ test('only the items of the replica that comes or goes move, with one lease each
 });
 
 test('an item moves only after its work has ended, with a greater token', async () => {
-  const { owners, start, run } = replicas(() => 30_000);
+  const { owners, start, run } = await replicas(() => 30_000);
   start(['x', 'y']);
   await run(500);
   const before = owners.get('y');
@@ -74,7 +74,7 @@ test('an item moves only after its work has ended, with a greater token', async 
 });
 
 test('close() hands each item on when its own work has ended', async () => {
-  const { cluster, start, run } = replicas((item) => (item === 't0' ? 3_000 : 0));
+  const { cluster, start, run } = await replicas((item) => (item === 't0' ? 3_000 : 0));
   const first = start(itemsUpTo(4));
   await run(500);
   const second = start(itemsUpTo(4));
@@ -87,7 +87,7 @@ test('close() hands each item on when its own work has ended', async () => {
 });
 
 test('a replica that is cut off stops before others take over, and comes back', async () => {
-  const { owners, start, run } = replicas();
+  const { owners, start, run } = await replicas();
   const [cut, other] = [start(itemsUpTo(4), { ttlMs: 2_000 }), start(itemsUpTo(4))];
   await run(500);
   const lost = owners.get([...cut.owned][0] ?? '');
@@ -100,7 +100,7 @@ test('a replica that is cut off stops before others take over, and comes back', 
 });
 
 test('an item has an owner as long as any replica lists it', async () => {
-  const { cluster, owners, start, run } = replicas();
+  const { cluster, owners, start, run } = await replicas();
   const [one, other] = [start(['a', 'b', 'old']), start(['b', 'a', 'new', 'new'])];
   await run(500);
   assert.deepEqual([one.owned.size, other.owned.size], [2, 2]);
@@ -110,26 +110,26 @@ test('an item has an owner as long as any replica lists it', async () => {
   await run(500);
   assert.deepEqual([[...one.owned].sort(), owners.size], [['a', 'b'], 2]);
   assert.deepEqual(
-    cluster.keys().filter((key) => key.includes('@raftkv/assign/items')),
+    (await cluster.keys()).filter((key) => key.includes('@raftkv/assign/items')),
     ['a/@raftkv/assign/items/a', 'a/@raftkv/assign/items/b'],
   );
 });
 
 test('work stops and begins again when its keys are deleted, and after lost responses', async () => {
-  const { cluster, owners, start, run } = replicas(() => 200);
+  const { cluster, owners, start, run } = await replicas(() => 200);
   const { channel } = start(['x']);
   await run(500);
   const before = owners.get('x');
   let requests = 0;
   channel.fate = (method) => (method === 'Txn' && ++requests % 2 === 1 ? 'lost' : 'done');
-  for (const key of cluster.keys()) cluster.delete(key);
+  for (const key of await cluster.keys()) await cluster.client.del(key);
   await run(1_000);
   assert.equal(codeOf(before?.signal.reason), 'COORDINATION_LEASE_LOST');
   assert.equal(owners.get('x')?.signal.aborted, false);
 });
 
 test('the lease is renewed while the work of many items begins', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const signals: AbortSignal[] = [];
   join().coordinator.assign('a', itemsUpTo(12), ({ signal }) => {
     signals.push(signal);
@@ -141,7 +141,7 @@ test('the lease is renewed while the work of many items begins', async () => {
 });
 
 test('work that throws runs again after a pause, and work that returns does not', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const events: string[] = [];
   const work = ({ item }: AssignedItem): void => {
     if (events.push(item) === 1) throw new Error('down');
@@ -155,21 +155,21 @@ test('work that throws runs again after a pause, and work that returns does not'
 });
 
 test('data do not disturb an item, and a key in its reserved place is reported', async () => {
-  const { clock, cluster, start } = replicas();
-  cluster.put('a/@items/x', 'data');
-  cluster.put('a/@raftkv/assign/items/y', 'data');
+  const { clock, cluster, start } = await replicas();
+  await cluster.client.put('a/@items/x', 'data');
+  await cluster.client.put('a/@raftkv/assign/items/y', 'data');
   const errors: string[] = [];
   const onError = (error: Error, item?: string) => errors.push(`${item} ${codeOf(error)}`);
   const { owned } = start(['x', 'y'], { onError });
   await clock.run(500);
   assert.deepEqual([[...owned], errors], [['x'], ['y COORDINATION_BAD_VALUE']]);
-  cluster.delete('a/@raftkv/assign/items/y');
+  await cluster.client.del('a/@raftkv/assign/items/y');
   await clock.run(500);
   assert.equal(owned.size, 2);
 });
 
 test('holder() names the owner of an item', async () => {
-  const { owners, start, run } = replicas();
+  const { owners, start, run } = await replicas();
   const { coordinator } = start(['eu/x']);
   await run(500);
   const holder = await coordinator.holder('a/eu/x');
@@ -179,7 +179,7 @@ test('holder() names the owner of an item', async () => {
 
 test('without a logger, items whose work ignores its signal cause one warning', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator } = join({ logger: undefined });
   const assignment = coordinator.assign('a', itemsUpTo(10), never);
   await clock.run(500);
@@ -191,7 +191,7 @@ test('without a logger, items whose work ignores its signal cause one warning', 
 });
 
 test('stuck work on each replica delays only its own item after an outage', async () => {
-  const { clock, join, log } = world();
+  const { clock, join, log } = await world();
   const items = itemsUpTo(300);
   const all = [0, 1, 2].map(() => {
     const { coordinator, channel } = join();
@@ -222,7 +222,7 @@ test('stuck work on each replica delays only its own item after an outage', asyn
 });
 
 test('assignments with one item each go to different replicas', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const counts = [];
   for (let replica = 0; replica < 3; replica++) {
     const { coordinator } = join();
@@ -242,7 +242,7 @@ test('assignments with one item each go to different replicas', async () => {
 
 for (const stuck of [[], ['t0']]) {
   test(`a lost lease that outlives an outage blocks only stuck items: ${stuck.length}`, async () => {
-    const { clock, cluster, owners, start, run } = replicas((item) =>
+    const { clock, cluster, owners, start, run } = await replicas((item) =>
       stuck.includes(item) ? 60_000 : 0,
     );
     const all = [start(itemsUpTo(20))];

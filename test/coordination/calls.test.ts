@@ -7,7 +7,7 @@ import { codeOf, watched, world } from './support.js';
 /* How calls end if the cluster does not answer, and when the coordinator is closed. */
 
 test('a write whose response is lost reports maybeApplied and is not repeated', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator, channel } = join();
   channel.fate = () => 'lost';
   await assert.rejects(coordinator.put('k', 'v'), {
@@ -17,11 +17,11 @@ test('a write whose response is lost reports maybeApplied and is not repeated', 
   channel.fate = (method) => (method === 'Txn' ? 'lost' : 'done');
   const changed = coordinator.update('k', (old) => `${old}!`);
   await assert.rejects(changed, { maybeApplied: true });
-  assert.equal(cluster.valueOf('k'), 'v!');
+  assert.equal(await cluster.valueOf('k'), 'v!');
 });
 
 test('calls without an answer end at their timeouts, with maybeApplied only for writes', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   channel.fate = () => 'stuck';
   const { signal } = new AbortController();
@@ -47,7 +47,7 @@ test('calls without an answer end at their timeouts, with maybeApplied only for 
 });
 
 test('a write that is pending when the coordinator closes reports maybeApplied', async () => {
-  const { join } = world();
+  const { join } = await world();
   const { coordinator, channel } = join();
   channel.fate = () => 'stuck';
   const { signal } = new AbortController();
@@ -64,7 +64,7 @@ test('a write that is pending when the coordinator closes reports maybeApplied',
 });
 
 test('taking an item reports maybeApplied if the response was lost, and takes no second item', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator, channel } = join();
   const queue = coordinator.queue('q');
   await queue.add('one');
@@ -73,11 +73,11 @@ test('taking an item reports maybeApplied if the response was lost, and takes no
   await assert.rejects(queue.take(), { maybeApplied: true });
   channel.fate = () => 'done';
   assert.equal(await queue.take(), 'two');
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('a signal does not lose an item that is being taken, and an unreadable item stays in the queue', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator, client } = join();
   await coordinator.queue('q').add('not json');
   await assert.rejects(coordinator.namespace('', { codec: json() }).queue('q').take(), {
@@ -97,12 +97,12 @@ test('a signal does not lose an item that is being taken, and an unreadable item
   stop.abort(new Error('shutting down'));
   answer();
   await settle();
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
   assert.equal(taking.value, 'not json', String(taking.error));
 });
 
 test('waiting for an item or a barrier includes times without a leader, and ends after waitMs', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   await coordinator.barrier('b').hold();
   channel.fate = () => 'noLeader';
@@ -126,9 +126,9 @@ test('waiting for an item or a barrier includes times without a leader, and ends
 });
 
 test('an incomplete list throws when its coordinator is closed', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join();
-  for (let key = 0; key < 10; key++) cluster.put(`k/${key}`, 'v');
+  for (let key = 0; key < 10; key++) await cluster.client.put(`k/${key}`, 'v');
   const seen: string[] = [];
   const reading = async () => {
     for await (const { key } of coordinator.scan('k/', { pageSize: 3 })) {
@@ -141,7 +141,7 @@ test('an incomplete list throws when its coordinator is closed', async () => {
 });
 
 test('concurrent additions to a counter take turns, and end at their own timeouts', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   await Promise.all(Array.from({ length: 50 }, () => coordinator.counter('n').add()));
   assert.equal(channel.requests.length, 2 * 50);
@@ -156,7 +156,7 @@ test('concurrent additions to a counter take turns, and end at their own timeout
 });
 
 test('rejects arguments that contradict each other, and leases that are lost', async () => {
-  const { coordinator } = world().join();
+  const { coordinator } = (await world()).join();
   const lease = await coordinator.lease(5_000);
   await assert.rejects(coordinator.put('k', 'v', { lease, ttlMs: 5_000 }), {
     code: 'COORDINATION_BAD_ARGUMENT',
@@ -169,7 +169,7 @@ test('rejects arguments that contradict each other, and leases that are lost', a
 });
 
 test('completed calls leave no timer, watch or key', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   const { signal } = new AbortController();
   await coordinator.withLock('l', () => Promise.resolve(), { signal });
@@ -179,8 +179,8 @@ test('completed calls leave no timer, watch or key', async () => {
   await (await coordinator.mirror('m', { signal })).close();
   await (await coordinator.register('r', 'v', { ttlMs: 5_000, signal })).close();
   await settle();
-  assert.equal(channel.streams, 0);
-  assert.deepEqual(cluster.keys(), []);
+  assert.equal(channel.watches.size, 0);
+  assert.deepEqual(await cluster.keys(), []);
   assert.equal(cluster.leases.size, 0);
   await coordinator.close();
   await settle();
@@ -188,7 +188,7 @@ test('completed calls leave no timer, watch or key', async () => {
 });
 
 test('the stack trace of an error contains the calling function of the application', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   const { signal } = new AbortController();
   const calls = {
@@ -215,7 +215,7 @@ test('the stack trace of an error contains the calling function of the applicati
 });
 
 test('a lock that waits with the signal of another lock ends when that lock is released', async () => {
-  const { join } = world();
+  const { join } = await world();
   const [one, other] = [join().coordinator, join().coordinator];
   await other.lock('b');
   const a = await one.lock('a');

@@ -23,7 +23,7 @@ const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unk
 
 for (const [name, exclusively] of Object.entries(ways)) {
   test(`close() aborts the work of ${name}, and hands the lock on when it has ended`, async () => {
-    const { clock, cluster, join } = world();
+    const { clock, cluster, join } = await world();
     // Longer than the TTL, so the lease must be renewed meanwhile.
     const { coordinator } = join({ closeGraceMs: 60_000 });
     const working = watched(
@@ -41,12 +41,12 @@ for (const [name, exclusively] of Object.entries(ways)) {
     await clock.run(2);
     assert.deepEqual([next.isPending, closing.isPending, working.isPending], [false, false, false]);
     assert.equal(working.error, undefined);
-    assert.equal(cluster.valueOf('progress'), 'COORDINATION_CLOSED');
+    assert.equal(await cluster.valueOf('progress'), 'COORDINATION_CLOSED');
   });
 }
 
 test('close() releases a lock after the grace time, with a warning that names it', async () => {
-  const { clock, join, log } = world();
+  const { clock, join, log } = await world();
   const { coordinator } = join();
   await coordinator.lock('job');
   const next = watched(join().coordinator.lock('job'));
@@ -62,13 +62,13 @@ test('close() releases a lock after the grace time, with a warning that names it
 });
 
 test('close() does not wait for a lock that is lost, nor without a client', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const [one, other] = [join(), join()];
   const lost = await one.coordinator.lock('a');
   await other.coordinator.lock('b');
   const closing = [one.coordinator.close(), other.coordinator.close()];
   await settle();
-  cluster.delete(lost.key);
+  await cluster.client.del(lost.key);
   other.client.close();
   await Promise.all(closing);
 });
@@ -81,7 +81,7 @@ const endings: Record<string, (signal: AbortSignal) => Promise<void>> = {
 
 for (const [ending, work] of Object.entries(endings)) {
   test(`lead() resolves on its signal and on close() if the work ${ending}`, async () => {
-    const { cluster, join } = world();
+    const { cluster, join } = await world();
     const { coordinator } = join();
     const stop = new AbortController();
     const campaign = (name: string, signal?: AbortSignal) =>
@@ -91,12 +91,12 @@ for (const [ending, work] of Object.entries(endings)) {
     stop.abort();
     await Promise.all([...stopped, ...campaign('c', stop.signal)]);
     await Promise.all([...closed, coordinator.close()]);
-    assert.deepEqual(cluster.keys(), []);
+    assert.deepEqual(await cluster.keys(), []);
   });
 }
 
 test('lead() reports an error with which its work fails to stop', async () => {
-  const { coordinator } = world().join();
+  const { coordinator } = (await world()).join();
   const failure = new Error('the checkpoint was not written');
   const leading = watched(
     coordinator.lead('e', ({ signal }) => aborted(signal).then(() => Promise.reject(failure))),

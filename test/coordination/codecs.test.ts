@@ -20,7 +20,7 @@ function holds<Expected>() {
 }
 
 test('values are strings, unless a codec says otherwise', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const strings = holds<string>()(join().coordinator);
   await strings.put('n', '1');
   await assert.rejects(
@@ -38,7 +38,7 @@ test('values are strings, unless a codec says otherwise', async () => {
 
   const numbers = holds<number>()(strings.namespace('', { codec: json<number>() }));
   await numbers.update('n', (n = 0) => n + 1);
-  assert.equal(cluster.valueOf('n'), '2');
+  assert.equal(await cluster.valueOf('n'), '2');
   holds<number>()(numbers.namespace('inner/'));
   holds<string>()(numbers.namespace('', { codec: text }));
   holds<Uint8Array>()(numbers.namespace('', { codec: bytes }));
@@ -49,7 +49,7 @@ test('values are strings, unless a codec says otherwise', async () => {
 });
 
 test('a schema checks every value that is written', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const flags = join().coordinator.namespace('flags/', { codec: json(Flag) });
   holds<{ isOn: boolean; percent: number }>()(flags);
   const tooMuch = { isOn: true, percent: 101 };
@@ -67,14 +67,14 @@ test('a schema checks every value that is written', async () => {
   ];
   const error = { ...BAD_VALUE, message: /^the value for a.* cannot be encoded: percent: / };
   await Promise.all(writes.map((write) => assert.rejects(write, error)));
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('a schema checks every value that is read, and fills in its defaults', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const flags = join().coordinator.namespace('flags/', { codec: json(Flag) });
-  cluster.put('flags/bad', '{"isOn":"yes"}');
-  cluster.put('flags/good', '{"isOn":true}');
+  await cluster.client.put('flags/bad', '{"isOn":"yes"}');
+  await cluster.client.put('flags/good', '{"isOn":true}');
   assert.deepEqual((await flags.get('good'))?.value, { isOn: true, percent: 100 });
   const error = { ...BAD_VALUE, message: /^the value of bad at revision 2 .*: isOn: / };
   await assert.rejects(flags.get('bad'), error);
@@ -87,12 +87,12 @@ test('a schema checks every value that is read, and fills in its defaults', asyn
 });
 
 test('a write can omit the fields that have defaults, and stores them', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   let made = 0;
   const Order = z.object({ item: z.string(), id: z.number().default(() => ++made) });
   const orders = join().coordinator.namespace('', { codec: json(Order) });
   await orders.put('a', { item: 'tea' });
-  assert.equal(cluster.valueOf('a'), '{"item":"tea","id":1}');
+  assert.equal(await cluster.valueOf('a'), '{"item":"tea","id":1}');
   const { value } = await orders.update('a', () => ({ item: 'milk' }));
   assert.deepEqual([value, (await orders.get('a'))?.value.id], [{ item: 'milk', id: 2 }, 2]);
   const then = [{ put: 'b', value: { item: 'rice' } }];
@@ -107,27 +107,27 @@ test('a write can omit the fields that have defaults, and stores them', async ()
 });
 
 test('a transaction that has written says so if it cannot decode what it has read', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const numbers = join().coordinator.namespace('', { codec: json<number>() });
-  cluster.put('bad', 'no JSON');
+  await cluster.client.put('bad', 'no JSON');
   await assert.rejects(numbers.txn({ then: [{ put: 'n', value: 1 }, { get: 'bad' }] }), {
     code: 'COORDINATION_BAD_VALUE',
     maybeApplied: true,
   });
-  assert.equal(cluster.valueOf('n'), '1');
+  assert.equal(await cluster.valueOf('n'), '1');
 });
 
 test('a schema as the codec stands for json(schema), although it has encode and decode', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join();
   const dates = holds<Date>()(coordinator.namespace('', { codec: z.coerce.date() }));
   await dates.put('k', new Date(0));
-  assert.equal(cluster.valueOf('k'), '"1970-01-01T00:00:00.000Z"');
+  assert.equal(await cluster.valueOf('k'), '"1970-01-01T00:00:00.000Z"');
   assert.deepEqual((await dates.get('k'))?.value, new Date(0));
 });
 
 test('a schema that could not read back what it writes fails at the write', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join();
   const dates = coordinator.namespace('', { codec: json(z.date()) });
   await assert.rejects(dates.put('k', new Date(0)), BAD_VALUE);
@@ -136,23 +136,23 @@ test('a schema that could not read back what it writes fails at the write', asyn
   json(Length);
   // @ts-expect-error: the same
   coordinator.namespace('', { codec: Length });
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('an asynchronous schema is an error, and causes no unhandled rejection', async () => {
   const codec = json(z.string().refine(() => Promise.resolve(true)));
-  const checked = world().join().coordinator.namespace('', { codec });
+  const checked = (await world()).join().coordinator.namespace('', { codec });
   await assert.rejects(checked.put('k', 'v'), { ...BAD_VALUE, message: /asynchronous/ });
   await settle();
   assert.throws(() => json(undefined as never), /must be a Standard Schema, not undefined/);
 });
 
 test('an error of a custom codec is the cause of COORDINATION_BAD_VALUE', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const codec: Codec<bigint> = { encode: String, decode: (stored) => BigInt(text.decode(stored)) };
   const big = join().coordinator.namespace('', { codec });
   await big.put('k', 2n ** 64n);
   assert.equal((await big.get('k'))?.value, 2n ** 64n);
-  cluster.put('k', 'many');
+  await cluster.client.put('k', 'many');
   await assert.rejects(big.get('k'), (error: Error) => error.cause instanceof SyntaxError);
 });

@@ -17,7 +17,7 @@ function messagesOf<Message>(t: TestContext, channel: string): Message[] {
 }
 
 test('a holder has held the lock since the end of its wait', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator } = join();
   const first = await coordinator.lock('l');
   const waiting = join().coordinator.lock('l');
@@ -30,7 +30,7 @@ test('a holder has held the lock since the end of its wait', async () => {
 });
 
 test('the holder of a read-write lock is its oldest reader or writer', async () => {
-  const { join } = world();
+  const { join } = await world();
   const { coordinator } = join();
   const { token } = await coordinator.readWriteLock('l').read();
   watched(join().coordinator.readWriteLock('l').write());
@@ -40,7 +40,7 @@ test('the holder of a read-write lock is its oldest reader or writer', async () 
 });
 
 test('a timeout does not wait long for a cluster that cannot name the holder', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   await join().coordinator.lock('l');
   const { coordinator, channel } = join();
   channel.fate = (method) => (method === 'Range' ? 'stuck' : 'done');
@@ -51,7 +51,7 @@ test('a timeout does not wait long for a cluster that cannot name the holder', a
 
 test('calls are traced on diagnostics_channel', async (t) => {
   const ended = messagesOf<CallMessage>(t, 'tracing:raftkv:call:asyncEnd');
-  const { coordinator, channel } = world().join();
+  const { coordinator, channel } = (await world()).join();
   await coordinator.put('k', 'v');
   channel.fate = () => 'noLeader';
   await assert.rejects(coordinator.get('k', { timeoutMs: 1 }));
@@ -68,7 +68,7 @@ test('locks and losses of leases are published on diagnostics_channel', async (t
   const acquired = messagesOf<LockMessage>(t, 'raftkv:lock:acquired');
   const ended = messagesOf<LockMessage>(t, 'raftkv:lock:ended');
   const lost = messagesOf<LeaseMessage>(t, 'raftkv:lease:lost');
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator } = join({ namespace: 'app/' });
   void coordinator.lead('x', () => clock.sleep(100));
   await settle();
@@ -77,7 +77,7 @@ test('locks and losses of leases are published on diagnostics_channel', async (t
   const lock = await waiting;
   await coordinator.once('y', () => 0);
   await clock.run(50);
-  cluster.revoke(lock.lease.leaseId);
+  await cluster.client.leaseRevoke(lock.lease.leaseId);
   await settle();
   await lock.release();
   const summary = ({ kind, name, durationMs }: LockMessage) => `${kind} ${name} ${durationMs}`;
@@ -108,11 +108,11 @@ test('a mirror is stale while its member is cut off, and not because nothing cha
 });
 
 test('a mirror whose watch is silent is stale although reads work, and warns', async (t) => {
-  const { clock, cluster, join, log } = world();
+  const { clock, cluster, join, log } = await world();
   const { coordinator, channel } = join();
   t.mock.method(channel, 'stream', () => ({ send: () => true, end() {}, cancel() {} }));
   const flags = await coordinator.mirror('flags/');
-  cluster.put('flags/a', 'on');
+  await cluster.client.put('flags/a', 'on');
   await clock.run(9_999);
   assert.equal(flags.isStale, false);
   await clock.run(2);
@@ -121,8 +121,8 @@ test('a mirror whose watch is silent is stale although reads work, and warns', a
 });
 
 test('a mirror logs a value that it cannot decode', async () => {
-  const { cluster, join, log } = world();
-  cluster.put('flags/a', '{');
+  const { cluster, join, log } = await world();
+  await cluster.client.put('flags/a', '{');
   await join().coordinator.namespace('', { codec: json() }).mirror('flags/');
   assert.equal(log.with('a mirror leaves out an unreadable value')[0]?.['key'], 'flags/a');
 });

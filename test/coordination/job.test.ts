@@ -12,8 +12,8 @@ const minutes = (from: number, to: number) =>
 const fail = () => Promise.reject(new Error('down'));
 
 /** Replicas of a job that ticks each minute. The clock begins at one second. */
-function replicas(options: JobOptions = {}) {
-  const here = world();
+async function replicas(options: JobOptions = {}) {
+  const here = await world();
   /** The minute of each attempt that has begun, and of each that has returned. */
   const [begun, done]: [number[], number[]] = [[], []];
   const errors: string[] = [];
@@ -46,8 +46,8 @@ function replicas(options: JobOptions = {}) {
 }
 
 test('a new job runs the ticks that pass before the cluster answers it', async () => {
-  for (const delayMs of [100, 30 * MINUTE_MS]) {
-    const { clock, done, start } = replicas();
+  for (const delayMs of [100, 11 * MINUTE_MS]) {
+    const { clock, done, start } = await replicas();
     clock.tick(2 * MINUTE_MS - 50 - clock.now());
     const channels = [...'abc'].map((host) => start(undefined, { host }).channel);
     for (const channel of channels) channel.fate = () => 'noLeader';
@@ -59,16 +59,16 @@ test('a new job runs the ticks that pass before the cluster answers it', async (
 });
 
 test('a job whose keys are deleted does not begin at its first tick again', async () => {
-  const { clock, done, start, join } = replicas();
+  const { clock, cluster, done, start } = await replicas();
   start();
   await clock.run(3.5 * MINUTE_MS);
-  await join().client.del('j/', { rangeEnd: 'j0' });
+  await cluster.client.del('j/', { rangeEnd: 'j0' });
   await clock.run(MINUTE_MS);
   assert.deepEqual(done, minutes(1, 4));
 });
 
 test('deploys hand a tick over at once, and use none of its attempts', async () => {
-  const { clock, begun, done, errors, start, takes } = replicas({ maxAttempts: 1 });
+  const { clock, begun, done, errors, start, takes } = await replicas({ maxAttempts: 1 });
   let replica = start(takes(20_000));
   await clock.run(MINUTE_MS);
   for (let deploy = 0; deploy < 3; deploy++) {
@@ -82,7 +82,7 @@ test('deploys hand a tick over at once, and use none of its attempts', async () 
 });
 
 test('a deploy uses no attempt of work that outlasts closeGraceMs', async () => {
-  const { clock, log, done, start } = replicas({ maxAttempts: 1 });
+  const { clock, log, done, start } = await replicas({ maxAttempts: 1 });
   const { coordinator } = start(never);
   await clock.run(MINUTE_MS);
   void coordinator.close();
@@ -94,7 +94,7 @@ test('a deploy uses no attempt of work that outlasts closeGraceMs', async () => 
 });
 
 test('a tick that crashes its process is given up, reported once, and can be retried', async () => {
-  const { clock, log, begun, done, errors, start } = replicas();
+  const { clock, log, begun, done, errors, start } = await replicas();
   let isFixed = false;
   let latest = start().job;
   await latest.close();
@@ -131,7 +131,7 @@ test('a tick that crashes its process is given up, reported once, and can be ret
 });
 
 test('a run that hangs is reported, times out, and runs again', async () => {
-  const { clock, log, done, errors, start } = replicas({ timeoutMs: 5 * MINUTE_MS });
+  const { clock, log, done, errors, start } = await replicas({ timeoutMs: 5 * MINUTE_MS });
   let hanging: JobRun | undefined;
   const work = (run: JobRun) => (run.tick > minute(1) && (hanging ??= run) === run ? never() : 0);
   const { job, coordinator } = start(work);
@@ -150,7 +150,7 @@ test('a run that hangs is reported, times out, and runs again', async () => {
 });
 
 test('failures have growing pauses, and a fix catches up in order', async () => {
-  const { clock, log, done, start, takes } = replicas();
+  const { clock, log, done, start, takes } = await replicas();
   const times: number[] = [];
   const broken = [0, 1, 2].map(() => start(() => (times.push(clock.now()), fail())));
   await clock.run(6 * MINUTE_MS);
@@ -172,7 +172,7 @@ test('failures have growing pauses, and a fix catches up in order', async () => 
 });
 
 test('a job keeps only the latest 100 failed ticks', async () => {
-  const { clock, start, outage } = replicas({ maxAttempts: 1 });
+  const { clock, start, outage } = await replicas({ maxAttempts: 1 });
   await outage(120 * MINUTE_MS);
   const { job } = start(fail);
   await clock.run(5_000);
@@ -184,7 +184,7 @@ test('a job keeps only the latest 100 failed ticks', async () => {
 });
 
 test('concurrency limits the ticks that run on all replicas together', async () => {
-  const { clock, begun, done, start, takes, outage } = replicas({ concurrency: 4 });
+  const { clock, begun, done, start, takes, outage } = await replicas({ concurrency: 4 });
   await outage(600 * MINUTE_MS);
   for (let replica = 0; replica < 3; replica++) start(takes(10_000));
   await clock.run(15_000);
@@ -192,7 +192,7 @@ test('concurrency limits the ticks that run on all replicas together', async () 
 });
 
 test('with overlap: latest, only the newest of the waiting ticks runs', async () => {
-  const { clock, done, start, takes, outage } = replicas({ overlap: 'latest' });
+  const { clock, done, start, takes, outage } = await replicas({ overlap: 'latest' });
   await outage(1_000_000 * MINUTE_MS);
   start(takes(3.5 * MINUTE_MS));
   await clock.run(11 * MINUTE_MS);
@@ -200,7 +200,9 @@ test('with overlap: latest, only the newest of the waiting ticks runs', async ()
 });
 
 test('catching up is logged, and skips ticks that are older than catchUpWindowMs', async () => {
-  const { clock, log, done, errors, start, outage } = replicas({ catchUpWindowMs: 3 * MINUTE_MS });
+  const { clock, log, done, errors, start, outage } = await replicas({
+    catchUpWindowMs: 3 * MINUTE_MS,
+  });
   await outage(10 * MINUTE_MS);
   start();
   await clock.run(5_000);
@@ -212,7 +214,7 @@ test('catching up is logged, and skips ticks that are older than catchUpWindowMs
 });
 
 test('a new schedule does not run its past ticks', async () => {
-  const { clock, done, start } = replicas();
+  const { clock, done, start } = await replicas();
   const { job } = start(undefined, { schedule: every(HOUR_MS) });
   await clock.run(25 * MINUTE_MS);
   await job.close();
@@ -222,14 +224,14 @@ test('a new schedule does not run its past ticks', async () => {
 });
 
 test('a schedule can count from the previous tick', async () => {
-  const { clock, done, start } = replicas();
+  const { clock, done, start } = await replicas();
   start(undefined, { schedule: (after) => new Date(+after + 12 * MINUTE_MS), skewMs: -1_000 });
   await clock.run(25 * MINUTE_MS);
   assert.deepEqual(done, [12, 24]);
 });
 
 test('a schedule that does not advance is reported', async () => {
-  const { clock, log, start } = replicas();
+  const { clock, log, start } = await replicas();
   start(undefined, { schedule: (after) => after });
   await clock.run(3_500);
   assert.match(String(log.lines[0]?.err), /the schedule must return a Date after 1970/);
@@ -237,7 +239,7 @@ test('a schedule that does not advance is reported', async () => {
 
 for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {
   test(`one clock that is off by ${skewMs} ms does not move the ticks`, async () => {
-    const { clock, done, start, outage } = replicas();
+    const { clock, done, start, outage } = await replicas();
     await outage(0);
     const all = [start(undefined, { skewMs })];
     await clock.run(2_000);
@@ -257,7 +259,7 @@ for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {
 }
 
 test('a job that a lone replica has run ahead is reported, and begins anew without its cursor', async () => {
-  const { clock, cluster, log, done, start } = replicas();
+  const { clock, cluster, log, done, start } = await replicas();
   const { job } = start(undefined, { skewMs: HOUR_MS });
   await clock.run(5_000);
   await job.close();
@@ -265,13 +267,13 @@ test('a job that a lone replica has run ahead is reported, and begins anew witho
   start();
   await clock.run(MINUTE_MS);
   assert.notDeepEqual(log.with('a job is ahead of the clock of this replica'), []);
-  cluster.delete('j/@raftkv/job/active/cursor');
+  await cluster.client.del('j/@raftkv/job/active/cursor');
   await clock.run(MINUTE_MS);
   assert.deepEqual(done, [1, 2]);
 });
 
 test('a wrong clock does not count twice after a restart of its replica', async () => {
-  const { clock, done, join } = replicas();
+  const { clock, done, join } = await replicas();
   const start = (host: string, skewMs: number) => {
     const joined = join({ host, skewMs });
     joined.coordinator.job('j', every(MINUTE_MS), ({ tick }) => done.push(+tick / MINUTE_MS));
@@ -287,16 +289,18 @@ test('a wrong clock does not count twice after a restart of its replica', async 
 });
 
 test('a job at the limit of leases runs each tick once', async () => {
-  const { clock, cluster, done, errors, start } = replicas();
-  for (let replica = 0; replica < 3; replica++) start();
+  const { clock, done, errors, start } = await replicas();
+  const all = [start(), start(), start()];
   await clock.run(5_000);
-  cluster.maxLeases = 4;
+  for (const { channel } of all) {
+    channel.fate = (method) => (method === 'LeaseGrant' ? 'refused' : 'done');
+  }
   await clock.run(5 * MINUTE_MS);
   assert.deepEqual([done, errors], [minutes(1, 5), []]);
 });
 
 test('a tick runs and is given up once, although responses are lost', async () => {
-  const { clock, begun, errors, start } = replicas({ maxAttempts: 1 });
+  const { clock, begun, errors, start } = await replicas({ maxAttempts: 1 });
   const { channel } = start(({ tick }) => tick > minute(1) || fail());
   let requests = 0;
   channel.fate = (method) => (method === 'Txn' && ++requests % 2 === 1 ? 'lost' : 'done');
@@ -305,34 +309,34 @@ test('a tick runs and is given up once, although responses are lost', async () =
 });
 
 test('work that blocks the event loop beyond its lease is still recorded', async () => {
-  const { clock, begun, start } = replicas();
+  const { clock, begun, start } = await replicas();
   for (let replica = 0; replica < 2; replica++) start(() => clock.jump(20_000));
   await clock.run(2.5 * MINUTE_MS);
   assert.deepEqual(begun, [1, 2]);
 });
 
 test('replicas that outlive a restore without a raised revision do not repeat ticks', async () => {
-  const { clock, cluster, done, errors, start } = replicas();
+  const { clock, cluster, done, errors, start } = await replicas();
   const { job } = start();
   await clock.run(MINUTE_MS);
   const key = 'j/@raftkv/job/active/cursor';
-  const backup = cluster.valueOf(key) ?? '';
+  const backup = (await cluster.valueOf(key)) ?? '';
   await clock.run(12 * MINUTE_MS);
-  cluster.put(key, backup);
+  await cluster.client.put(key, backup);
   await clock.run(MINUTE_MS);
   assert.deepEqual([done, errors], [minutes(1, 14), ['COORDINATION_GAVE_UP']]);
   assert.equal((await job.status()).failed.length, 12);
 });
 
-test('a job tells the revision after a restore from that of a busy cluster', async () => {
+test('a job tells the revision after a restore from that of a busy cluster', async (t) => {
   const outcomes = [
     { revisionsPerSecond: 25_000, expected: [minutes(1, 12), []] },
     { revisionsPerSecond: 100_000, expected: [[], ['COORDINATION_GAVE_UP']] },
   ];
   for (const { revisionsPerSecond, expected } of outcomes) {
-    const { clock, cluster, done, errors, start, outage } = replicas();
+    const { clock, cluster, done, errors, start, outage } = await replicas();
     await outage(12 * MINUTE_MS);
-    cluster.revision += 12 * 60 * revisionsPerSecond;
+    await cluster.restore(t, 12 * 60 * revisionsPerSecond);
     start();
     await clock.run(5_000);
     assert.deepEqual([done, errors], expected);
@@ -342,14 +346,14 @@ test('a job tells the revision after a restore from that of a busy cluster', asy
 test('a job that ticks every second has a constant number of keys and leases', async () => {
   // JOB_DAYS=30 runs it for a month.
   const seconds = Number(process.env['JOB_DAYS'] ?? 0) * 86_400 || 300;
-  const { clock, cluster, join, log } = world();
+  const { clock, cluster, join, log } = await world();
   const { coordinator, channel } = join();
   let ticks = 0;
   coordinator.job('j', every(1_000), () => ticks++);
   for (let second = 0; second < seconds; second += 10) {
     await clock.run(10_000);
-    assert.deepEqual([cluster.keys().length, cluster.leases.size], [2, 1]);
-    cluster.compact();
+    assert.deepEqual([(await cluster.keys()).length, cluster.leases.size], [2, 1]);
+    await cluster.compact();
     channel.requests.length = 0;
   }
   assert.deepEqual([ticks, log.lines], [seconds, []]);
@@ -357,7 +361,7 @@ test('a job that ticks every second has a constant number of keys and leases', a
 
 test('without a logger, a failure is a warning with the tick and the stack', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, join } = world();
+  const { clock, join } = await world();
   join({ logger: undefined }).coordinator.job('j', every(MINUTE_MS), fail);
   await clock.run(MINUTE_MS);
   const warning =
@@ -366,9 +370,9 @@ test('without a logger, a failure is a warning with the tick and the stack', asy
 });
 
 test('close() waits for the work, and data and other names do not disturb a job', async () => {
-  const { clock, cluster, done, start } = replicas();
-  cluster.put(`j/${minute(1).toISOString()}`, 'data');
-  cluster.put('j/@raftkv/job/active/ticks/1', '');
+  const { clock, cluster, done, start } = await replicas();
+  await cluster.client.put(`j/${minute(1).toISOString()}`, 'data');
+  await cluster.client.put('j/@raftkv/job/active/ticks/1', '');
   const { job, coordinator } = start(() => clock.sleep(20_000));
   await clock.run(MINUTE_MS);
   const closing = watched(job.close());
@@ -381,7 +385,7 @@ test('close() waits for the work, and data and other names do not disturb a job'
 });
 
 test('a tick that is done does not run again if its record is refused at first', async () => {
-  const { clock, begun, start, takes } = replicas();
+  const { clock, begun, start, takes } = await replicas();
   const { channel } = start(takes(1_000));
   await clock.run(MINUTE_MS - 500);
   channel.fate = (method) => (method === 'Txn' ? 'refused' : 'done');
@@ -393,7 +397,7 @@ test('a tick that is done does not run again if its record is refused at first',
 
 for (const fate of ['noLeader', 'refused'] as const) {
   test(`close() of a job ends although no result can be written: ${fate}`, async () => {
-    const { clock, start, takes } = replicas();
+    const { clock, start, takes } = await replicas();
     const { job, channel } = start(fate === 'refused' ? () => clock.sleep(2_000) : takes(20_000));
     await clock.run(MINUTE_MS);
     channel.fate = (method) => (fate === 'noLeader' || method === 'Txn' ? fate : 'done');
@@ -404,7 +408,7 @@ for (const fate of ['noLeader', 'refused'] as const) {
 }
 
 test('a tick that always shuts its process down is given up', async () => {
-  const { clock, begun, errors, start, takes } = replicas({ maxAttempts: 2, backoffMs: 1 });
+  const { clock, begun, errors, start, takes } = await replicas({ maxAttempts: 2, backoffMs: 1 });
   const boot = (): void => {
     const { coordinator } = start(async (run) => {
       void coordinator.close().then(boot);
@@ -417,7 +421,7 @@ test('a tick that always shuts its process down is given up', async () => {
 });
 
 test('a host whose schedule throws does not stop the other one', async () => {
-  const { clock, log, done, start } = replicas();
+  const { clock, log, done, start } = await replicas();
   start(undefined, { host: 'a' });
   await clock.run(5_000);
   start(undefined, { host: 'b', schedule: () => assert.fail('no such time zone') });
@@ -427,7 +431,7 @@ test('a host whose schedule throws does not stop the other one', async () => {
 });
 
 test('a host that is closing while its work hangs does not stop the other one', async () => {
-  const { clock, done, start } = replicas({ concurrency: 5 });
+  const { clock, done, start } = await replicas({ concurrency: 5 });
   const { job } = start(never, { host: 'a' });
   await clock.run(MINUTE_MS);
   start(undefined, { host: 'b' });
@@ -437,7 +441,7 @@ test('a host that is closing while its work hangs does not stop the other one', 
 });
 
 test('a schedule that ignores its argument is reported', async () => {
-  const { clock, log, start } = replicas();
+  const { clock, log, start } = await replicas();
   start(undefined, { schedule: () => every(MINUTE_MS)(new Date(clock.now())) });
   await clock.run(3_500);
   assert.match(String(log.lines[0]?.err), /compute the tick from the argument/);
@@ -445,7 +449,7 @@ test('a schedule that ignores its argument is reported', async () => {
 
 test('a logger that throws does not stop a job, and its line becomes a warning', async (t) => {
   const warn = t.mock.method(process, 'emitWarning', () => undefined);
-  const { clock, log, done, start } = replicas();
+  const { clock, log, done, start } = await replicas();
   t.mock.method(log, 'warn', () => assert.fail('the log is closed'));
   start(({ attempt }) => attempt > 1 || fail());
   await clock.run(1.5 * MINUTE_MS);
@@ -455,14 +459,14 @@ test('a logger that throws does not stop a job, and its line becomes a warning',
 
 test('console receives the message first', async (t) => {
   const warn = t.mock.method(console, 'warn', () => undefined);
-  const { clock, start } = replicas();
+  const { clock, start } = await replicas();
   start(fail, { logger: console });
   await clock.run(MINUTE_MS);
   assert.equal(warn.mock.calls[0]?.arguments[0], 'an attempt of a tick has failed');
 });
 
 test('the end of abandoned work is logged', async () => {
-  const { clock, log, start } = replicas({ timeoutMs: 1_000, maxAttempts: 2 });
+  const { clock, log, start } = await replicas({ timeoutMs: 1_000, maxAttempts: 2 });
   start(({ attempt }) => clock.sleep(15_000).then(() => attempt > 1 || fail()));
   await clock.run(2 * MINUTE_MS - 2_000);
   const messages = log.with('abandoned work has ended').map(({ err }) => err?.message);
@@ -470,7 +474,7 @@ test('the end of abandoned work is logged', async () => {
 });
 
 test('a backoffMs above the limit of the doubling is not shortened', async () => {
-  const { clock, begun, start } = replicas({ backoffMs: 12 * MINUTE_MS });
+  const { clock, begun, start } = await replicas({ backoffMs: 12 * MINUTE_MS });
   start(fail);
   await clock.run(12 * MINUTE_MS);
   assert.deepEqual(begun, [1]);
@@ -479,7 +483,7 @@ test('a backoffMs above the limit of the doubling is not shortened', async () =>
 });
 
 test('an attempt that has failed or was handed over is not logged as a crash', async () => {
-  const { clock, log, begun, start, takes } = replicas();
+  const { clock, log, begun, start, takes } = await replicas();
   const { job } = start((run) => (run.attempt === 1 ? fail() : takes(20_000)(run)));
   await clock.run(MINUTE_MS + 15_000);
   await job.close();
@@ -490,7 +494,7 @@ test('an attempt that has failed or was handed over is not logged as a crash', a
 });
 
 test('retry() rejects a time that is neither on the schedule nor a failed tick', async () => {
-  const { clock, begun, start } = replicas({ maxAttempts: 1 });
+  const { clock, begun, start } = await replicas({ maxAttempts: 1 });
   const old = start(({ tick }) => tick > minute(1) || fail());
   await clock.run(2 * MINUTE_MS);
   await assert.rejects(old.job.retry(minute(1.5)), /is not on the schedule of job j/);
@@ -502,10 +506,10 @@ test('retry() rejects a time that is neither on the schedule nor a failed tick',
   assert.deepEqual(begun, [1, 2, 2, 1]);
 });
 
-test('a tick that becomes due while a single host waits after a restore runs', async () => {
-  const { clock, cluster, log, done, start, outage } = replicas();
+test('a tick that becomes due while a single host waits after a restore runs', async (t) => {
+  const { clock, cluster, log, done, start, outage } = await replicas();
   await outage(120 * MINUTE_MS - 7_000);
-  cluster.revision += 1_000_000_000;
+  await cluster.restore(t, 1_000_000_000);
   const { job } = start();
   await clock.run(5_000);
   assert.deepEqual([done, (await job.status()).failed.length], [[120], 100]);

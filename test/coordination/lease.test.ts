@@ -12,7 +12,7 @@ async function leaseOf(coordinator: Coordinator, ttlMs: number) {
 }
 
 test('renews a lease after each third of its TTL until it is closed', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   const lease = await leaseOf(coordinator, 9_000);
   assert.equal(lease.ttlMs, 9_000);
@@ -26,12 +26,12 @@ test('renews a lease after each third of its TTL until it is closed', async () =
 });
 
 test('uses the TTL of the server if the requested one is below the minimum', async () => {
-  assert.equal((await leaseOf(world().join().coordinator, 1)).ttlMs, 2_000);
+  assert.equal((await leaseOf((await world()).join().coordinator, 1)).ttlMs, 2_000);
 });
 
 for (const fate of ['noLeader', 'stuck'] as const) {
   test(`reports the loss of a lease before it expires on the server: ${fate}`, async () => {
-    const { clock, cluster, join } = world();
+    const { clock, cluster, join } = await world();
     const { coordinator, channel } = join();
     const lease = await leaseOf(coordinator, 10_000);
     let wasAlive: boolean | null = null;
@@ -52,7 +52,7 @@ for (const fate of ['noLeader', 'stuck'] as const) {
 }
 
 test('a lease survives a time without a leader', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   const lease = await leaseOf(coordinator, 10_000);
   for (let outage = 0; outage < 10; outage++) {
@@ -65,7 +65,7 @@ test('a lease survives a time without a leader', async () => {
 });
 
 test('the first check after a pause reports the lost lease, but not after a short pause', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const lease = await leaseOf(join().coordinator, 10_000);
   clock.jump(8_900);
   lease.throwIfLost();
@@ -76,7 +76,7 @@ test('the first check after a pause reports the lost lease, but not after a shor
 });
 
 test('the signal of a lost lease fires within a second after the machine was suspended', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const lease = await leaseOf(join().coordinator, 60_000);
   let isLost = false;
   lease.signal.addEventListener('abort', () => (isLost = true));
@@ -86,7 +86,7 @@ test('the signal of a lost lease fires within a second after the machine was sus
 });
 
 test('the TTL counts from sending a renewal, not from its response', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, client } = join();
   const lease = await leaseOf(coordinator, 10_000);
   const renew = client.leaseKeepAlive.bind(client);
@@ -107,7 +107,7 @@ test('the TTL counts from sending a renewal, not from its response', async () =>
 });
 
 test('grants another lease if the response was late', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, client } = join();
   const grant = client.leaseGrant.bind(client);
   let delayMs = 1_900;
@@ -124,10 +124,10 @@ test('grants another lease if the response was late', async () => {
 });
 
 test('a lease that another client revoked is lost at the next renewal', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   const lease = await leaseOf(coordinator, 9_000);
-  cluster.revoke(lease.leaseId);
+  await cluster.client.leaseRevoke(lease.leaseId);
   await clock.run(3_001);
   assert.equal(lease.signal.aborted, true);
   await lease.close();
@@ -135,7 +135,7 @@ test('a lease that another client revoked is lost at the next renewal', async ()
 });
 
 test('close() ends in time if no member answers, and leaves no timer', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel, client } = join();
   await leaseOf(coordinator, 60_000);
   channel.fate = () => 'stuck';

@@ -2,15 +2,16 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { Lock } from '../../src/coordination/recipes/lock.js';
 import { settle } from '../manual-clock.js';
-import type { FakeCluster } from './fake-cluster.js';
+import type { InstantMember } from './instant-member.js';
 import { codeOf, watched, world } from './support.js';
 
-const queued = (cluster: FakeCluster) => cluster.keys().filter((key) => key.startsWith('jobs/'));
+const queued = async (cluster: InstantMember) =>
+  (await cluster.keys()).filter((key) => key.startsWith('jobs/'));
 /** Its key in the queue, and its label. */
 const keysOf = ({ key }: Lock) => [key, key.replace('/', '@')];
 
 test('clients get a lock in the order of their requests, with increasing tokens', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const parties = Array.from({ length: 5 }, () => join().coordinator);
   const first = await (parties[0] as (typeof parties)[0]).lock('jobs');
   const waiting = [];
@@ -18,7 +19,7 @@ test('clients get a lock in the order of their requests, with increasing tokens'
     waiting.push(watched(party.lock('jobs')));
     await settle();
   }
-  assert.equal(queued(cluster).length, 5);
+  assert.equal((await queued(cluster)).length, 5);
   assert.match(first.key, /^jobs\/[1-9a-f][0-9a-f]*$/);
   let holder = first;
   for (const next of waiting) {
@@ -32,7 +33,7 @@ test('clients get a lock in the order of their requests, with increasing tokens'
 });
 
 test('a leader keeps its election when it has proclaimed with another lease', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { client, coordinator } = join();
   const [first, second] = [0x694d77aa9e38260fn, 0x694d77aa9e382611n];
   for (const id of [first, second]) await client.leaseGrant(60, id);
@@ -42,7 +43,7 @@ test('a leader keeps its election when it has proclaimed with another lease', as
   await client.put(key, 'proclaim', { lease: second });
   assert.equal(await coordinator.tryLock('jobs'), null);
   for (const value of ['a', 'b']) await client.put('jobs/42', value, { lease: first });
-  cluster.compactRevision = cluster.revision;
+  await cluster.compact();
   assert.equal(await coordinator.tryLock('jobs'), null);
 
   await client.del(key);
@@ -52,7 +53,7 @@ test('a leader keeps its election when it has proclaimed with another lease', as
 });
 
 test('a release wakes only the next waiting client', async () => {
-  const { cluster, join } = world();
+  const { join } = await world();
   const first = await join().coordinator.lock('jobs');
   const channels = Array.from({ length: 20 }, () => {
     const { coordinator, channel } = join();
@@ -60,33 +61,29 @@ test('a release wakes only the next waiting client', async () => {
     return channel;
   });
   await settle();
-  const before = channels.map(({ requests }) => requests.length);
-  cluster.reads = 0;
+  for (const { requests } of channels) requests.length = 0;
   await first.release();
   await settle();
-  const busy = channels.filter(
-    ({ requests }, position) => requests.length > (before[position] ?? 0),
-  );
-  assert.equal(busy.length, 1);
-  assert.equal(cluster.reads, 1);
+  const busy = channels.map(({ requests }) => requests).filter(({ length }) => length > 0);
+  assert.deepEqual(busy, [['Txn', 'Txn']]);
 });
 
 test('waitMs 0 makes one attempt and leaves no key behind', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const lock = await join().coordinator.lock('jobs');
   const other = join().coordinator;
   await assert.rejects(other.lock('jobs', { waitMs: 0 }), {
     code: 'COORDINATION_LOCK_TIMEOUT',
     retryable: true,
   });
-  assert.deepEqual(cluster.keys(), keysOf(lock));
+  assert.deepEqual(await cluster.keys(), keysOf(lock));
   await lock.release();
   assert.ok(await other.lock('jobs', { waitMs: 0 }));
 });
 
 test('waiting for a lock includes times without a cluster, beyond the default timeout', async () => {
   for (const failing of ['LeaseGrant', 'Txn']) {
-    const { clock, join } = world();
+    const { clock, join } = await world();
     const { coordinator, channel } = join();
     channel.fate = (request) => (request === failing ? 'noLeader' : 'done');
     const waiting = watched(coordinator.lock('jobs'));
@@ -100,46 +97,46 @@ test('waiting for a lock includes times without a cluster, beyond the default ti
 });
 
 test('a wait ends after waitMs', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   await join().coordinator.lock('jobs');
   const waiting = watched(join().coordinator.lock('jobs', { waitMs: 1_000 }));
   await clock.run(999);
   assert.equal(waiting.isPending, true);
   await clock.run(2);
   assert.equal(codeOf(waiting.error), 'COORDINATION_LOCK_TIMEOUT');
-  assert.equal(queued(cluster).length, 1);
+  assert.equal((await queued(cluster)).length, 1);
 });
 
 test('an aborted wait deletes its key', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   await join().coordinator.lock('jobs');
   const abort = new AbortController();
   const waiting = watched(join().coordinator.lock('jobs', { signal: abort.signal }));
   await settle();
-  assert.equal(queued(cluster).length, 2);
+  assert.equal((await queued(cluster)).length, 2);
   abort.abort(new Error('no time'));
   await settle();
   assert.equal((waiting.error as Error).message, 'no time');
-  assert.equal(queued(cluster).length, 1);
+  assert.equal((await queued(cluster)).length, 1);
 });
 
 test('finds its key again if the response to its creation was lost', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   let tries = 0;
   channel.fate = (request) => (request === 'Txn' && ++tries === 1 ? 'lost' : 'done');
   const seen = watched(coordinator.lock('jobs'));
   await clock.run(100);
   assert.equal(seen.value?.token, 2);
-  assert.deepEqual(cluster.keys(), keysOf(seen.value));
+  assert.deepEqual(await cluster.keys(), keysOf(seen.value));
 });
 
 test('a lock is lost at once when another client deletes its key', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join();
   const lock = await coordinator.lock('jobs');
   assert.equal(lock.signal.aborted, false);
-  cluster.delete(lock.key);
+  await cluster.client.del(lock.key);
   await settle();
   assert.equal(codeOf(lock.signal.reason), 'COORDINATION_LEASE_LOST');
   await lock.release();
@@ -148,11 +145,11 @@ test('a lock is lost at once when another client deletes its key', async () => {
 });
 
 test('a client that loses its key while it waits continues at the end of the queue', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const first = await join().coordinator.lock('jobs');
   const waiting = watched(join().coordinator.lock('jobs'));
   await settle();
-  cluster.revoke([...cluster.leases.keys()][1] as bigint);
+  await cluster.client.leaseRevoke([...cluster.leases.all()][1]?.id ?? 0n);
   await settle();
   const third = watched(join().coordinator.lock('jobs'));
   await settle();
@@ -166,7 +163,7 @@ test('a client that loses its key while it waits continues at the end of the que
 });
 
 test('a client does not get the lock after a pause longer than its lease', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const first = await join().coordinator.lock('jobs');
   const { coordinator, channel } = join();
   const waiting = watched(coordinator.lock('jobs', { ttlMs: 5_000 }));
@@ -179,11 +176,11 @@ test('a client does not get the lock after a pause longer than its lease', async
   // The old key still exists and is the oldest. The new key is behind it.
   assert.ok((waiting.value?.token ?? 0) > first.token);
   assert.equal(waiting.value?.signal.aborted, false);
-  assert.deepEqual(cluster.keys(), keysOf(waiting.value));
+  assert.deepEqual(await cluster.keys(), keysOf(waiting.value));
 });
 
 test('a wait ends when the application closes the client', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   await join().coordinator.lock('l');
   const { coordinator, client } = join();
   const waiting = watched(coordinator.lock('l'));
@@ -199,7 +196,7 @@ test('a wait ends when the application closes the client', async () => {
 });
 
 test('close() without a grace time releases locks and rejects waiting calls', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join({ closeGraceMs: 0 });
   const lock = await coordinator.lock('jobs');
   const waiting = watched(coordinator.lock('jobs'));
@@ -210,12 +207,12 @@ test('close() without a grace time releases locks and rejects waiting calls', as
   assert.equal(lock.signal.aborted, true);
   await settle();
   assert.ok(other.value !== undefined);
-  assert.deepEqual(cluster.keys(), keysOf(other.value));
+  assert.deepEqual(await cluster.keys(), keysOf(other.value));
   await assert.rejects(coordinator.lock('jobs'), { code: 'COORDINATION_CLOSED' });
 });
 
 test('readers share a read-write lock, writers own it alone, and no reader overtakes a writer', async () => {
-  const { join } = world();
+  const { join } = await world();
   const gate = () => join().coordinator.readWriteLock('file');
   const one = watched(gate().read());
   await settle();

@@ -8,7 +8,7 @@ import { codeOf, watched, world } from './support.js';
 /* What goes on until it is ended: elections, registrations, mirrors. On a clock moved by hand. */
 
 test('waits for the work of a lost term before the next campaign', async () => {
-  const here = world();
+  const here = await world();
   const { coordinator } = here.join();
   const terms: LeaderTerm[] = [];
   const endings: (() => void)[] = [];
@@ -19,7 +19,7 @@ test('waits for the work of a lost term before the next campaign', async () => {
     }),
   );
   await settle();
-  here.cluster.delete(here.cluster.keys()[0] ?? '');
+  await here.cluster.client.del((await here.cluster.keys())[0] ?? '');
   await settle();
   assert.equal(codeOf(terms[0]?.signal.reason), 'COORDINATION_LEASE_LOST');
   await here.clock.run(5_000);
@@ -35,7 +35,7 @@ test('waits for the work of a lost term before the next campaign', async () => {
 });
 
 test('a cancelled leader resigns only after its work has ended', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const stop = new AbortController();
   let end: () => void = () => undefined;
   const leading = watched(
@@ -53,11 +53,11 @@ test('a cancelled leader resigns only after its work has ended', async () => {
   await settle();
   assert.deepEqual([leading.isPending, leading.error], [false, undefined]);
   assert.equal(next.isPending, false);
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('a paused leader detects the lost leadership at the first check', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   let term: LeaderTerm | undefined;
   void watched(
     join().coordinator.lead('e', (its) => {
@@ -76,7 +76,7 @@ test('a paused leader detects the lost leadership at the first check', async () 
 });
 
 test('a campaign continues while the cluster is unavailable', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   channel.fate = () => 'noLeader';
   let isLeading = false;
@@ -92,41 +92,41 @@ test('a campaign continues while the cluster is unavailable', async () => {
 });
 
 test('registers a key again after the cluster was unavailable', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   const registration = await coordinator.register('here', 'v', { ttlMs: 5_000 });
   channel.fate = () => 'noLeader';
   await clock.run(20_000);
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
   const updated = watched(registration.update('w', { timeoutMs: 500 }));
   await clock.run(501);
   assert.equal(codeOf(updated.error), 'CLIENT_UNAVAILABLE');
   channel.fate = () => 'done';
   await clock.run(3_000);
-  assert.deepEqual(cluster.keys(), ['here']);
-  assert.equal(cluster.valueOf('here'), 'w');
+  assert.deepEqual(await cluster.keys(), ['here']);
+  assert.equal(await cluster.valueOf('here'), 'w');
   assert.equal(registration.signal.aborted, false);
   await registration.close();
-  assert.deepEqual(cluster.keys(), []);
+  assert.deepEqual(await cluster.keys(), []);
 });
 
 test('a registration does not overwrite the value of another client', async () => {
-  const here = world();
+  const here = await world();
   const { coordinator, channel } = here.join();
   const registration = await coordinator.register('here', 'v', { ttlMs: 5_000 });
   channel.fate = () => 'noLeader';
   await here.clock.run(20_000);
-  here.cluster.put('here', 'of another');
+  await here.cluster.client.put('here', 'of another');
   channel.fate = () => 'done';
   await here.clock.run(3_000);
   assert.equal(codeOf(registration.signal.reason), 'COORDINATION_CONFLICT');
-  assert.equal(here.cluster.valueOf('here'), 'of another');
+  assert.equal(await here.cluster.valueOf('here'), 'of another');
 });
 
 test('a resync replaces the content of a mirror at once, and reports the differences', async () => {
-  const here = world();
+  const here = await world();
   const { coordinator, channel } = here.join();
-  for (const key of ['m/a', 'm/b', 'm/c']) here.cluster.put(key, '1');
+  for (const key of ['m/a', 'm/b', 'm/c']) await here.cluster.client.put(key, '1');
   const map = await coordinator.mirror('m/');
   const events: string[] = [];
   const sizes: number[] = [];
@@ -134,24 +134,24 @@ test('a resync replaces the content of a mirror at once, and reports the differe
     events.push(`${event.type} ${'key' in event ? event.key : ''}`);
     sizes.push(map.size);
   });
-  here.cluster.put('m/d', '1');
+  await here.cluster.client.put('m/d', '1');
   await settle();
   // No watch receives the next change, and then it is compacted.
-  channel.breakStreams();
-  here.cluster.delete('m/a');
-  here.cluster.put('m/b', '2');
-  here.cluster.compactRevision = here.cluster.revision;
+  for (const disconnect of channel.watches) disconnect();
+  await here.cluster.client.del('m/a');
+  await here.cluster.client.put('m/b', '2');
+  await here.cluster.compact();
   await settle();
   assert.deepEqual(events, ['put m/d', 'delete m/a', 'put m/b']);
   assert.deepEqual(sizes, [4, 3, 3]);
   assert.deepEqual(Object.fromEntries(map), { 'm/b': '2', 'm/c': '1', 'm/d': '1' });
-  here.cluster.put('m/e', '1');
+  await here.cluster.client.put('m/e', '1');
   await settle();
   assert.equal(map.get('m/e'), '1');
 });
 
 test('an error of a listener is logged and does not stop the mirror', async () => {
-  const here = world();
+  const here = await world();
   const map = await here.join().coordinator.mirror('m/');
   const bug = new Error('a bug in a listener');
   map.onChange(() => {
@@ -159,8 +159,8 @@ test('an error of a listener is logged and does not stop the mirror', async () =
   });
   const seen: string[] = [];
   map.onChange((event) => seen.push(event.type));
-  here.cluster.put('m/a', '1');
-  here.cluster.put('m/b', '1');
+  await here.cluster.client.put('m/a', '1');
+  await here.cluster.client.put('m/b', '1');
   await settle();
   assert.deepEqual([...map.keys()], ['m/a', 'm/b']);
   assert.deepEqual(seen, ['put', 'put']);
@@ -171,9 +171,9 @@ test('an error of a listener is logged and does not stop the mirror', async () =
 });
 
 test('a mirror reports unreadable values and omits their keys', async () => {
-  const here = world();
-  here.cluster.put('m/a', 'no JSON');
-  here.cluster.put('m/b', '1');
+  const here = await world();
+  await here.cluster.client.put('m/a', 'no JSON');
+  await here.cluster.client.put('m/b', '1');
   const told: string[] = [];
   const onUnreadable = (error: Error, key: string) => told.push(`${key}: ${codeOf(error)}`);
   const values = here.join().coordinator.namespace('', { codec: json() });
@@ -182,12 +182,12 @@ test('a mirror reports unreadable values and omits their keys', async () => {
   assert.deepEqual([...map.unreadable.keys()], ['m/a']);
   const events: string[] = [];
   map.onChange((event) => events.push(`${event.type} ${'key' in event ? event.key : ''}`));
-  here.cluster.put('m/b', 'none either');
-  here.cluster.put('m/a', '2');
+  await here.cluster.client.put('m/b', 'none either');
+  await here.cluster.client.put('m/a', '2');
   await settle();
   assert.deepEqual(Object.fromEntries(map), { 'm/a': 2 });
   assert.deepEqual([...map.unreadable.keys()], ['m/b']);
-  here.cluster.delete('m/b');
+  await here.cluster.client.del('m/b');
   await settle();
   assert.equal(map.unreadable.size, 0);
   assert.deepEqual(told, ['m/a: COORDINATION_BAD_VALUE', 'm/b: COORDINATION_BAD_VALUE']);

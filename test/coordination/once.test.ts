@@ -7,7 +7,7 @@ import { codeOf, never, watched, world } from './support.js';
 const HOUR_MS = 3_600_000;
 
 test('the others wait for work that takes longer than the TTL, at most for waitMs', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const first = watched(join().coordinator.once('k', () => clock.sleep(30_000).then(() => 42)));
   await settle();
   const patient = watched(join().coordinator.once('k', () => 0));
@@ -20,24 +20,23 @@ test('the others wait for work that takes longer than the TTL, at most for waitM
 });
 
 test('the record expires after keepMs, by default after 48 hours', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator } = join();
   await coordinator.once('short', () => 0, { keepMs: HOUR_MS });
   await coordinator.once('long', () => 0);
   await coordinator.close();
-  const keysAfter = (hours: number) => {
-    clock.jump(hours * HOUR_MS);
-    cluster.expire();
+  const keysAfter = async (hours: number) => {
+    await clock.run(hours * HOUR_MS);
     return cluster.keys();
   };
-  assert.deepEqual(keysAfter(0.9), ['long', 'short']);
-  assert.deepEqual(keysAfter(47), ['long']);
-  assert.deepEqual(keysAfter(0.2), []);
+  assert.deepEqual(await keysAfter(0.9), ['long', 'short']);
+  assert.deepEqual(await keysAfter(47), ['long']);
+  assert.deepEqual(await keysAfter(0.2), []);
   assert.equal(cluster.leases.size, 0);
 });
 
 test('records share a few leases, however many there are', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator } = join();
   const record = (key: string) => coordinator.once(key, () => 0, { keepMs: HOUR_MS });
   await Promise.all(Array.from({ length: 50 }, (_, number) => record(`burst ${number}`)));
@@ -45,40 +44,45 @@ test('records share a few leases, however many there are', async () => {
   for (let minute = 0; minute < 180; minute++) {
     await record(`minute ${minute}`);
     clock.tick(60_000);
+    await settle();
     assert.ok(cluster.leases.size <= 21, `${cluster.leases.size} leases`);
-    assert.equal(cluster.valueOf(`minute ${Math.max(minute - 58, 0)}`), 'done');
-    assert.equal(cluster.valueOf(`minute ${minute - 66}`), undefined);
+    assert.equal(await cluster.valueOf(`minute ${Math.max(minute - 58, 0)}`), 'done');
+    assert.equal(await cluster.valueOf(`minute ${minute - 66}`), undefined);
   }
 });
 
 test('work does not begin unless its record has a lease, which outlasts the work', async () => {
-  const { clock, cluster, join } = world();
-  const { coordinator } = join();
-  let runs = 0;
+  const { clock, cluster, join } = await world();
+  const { coordinator, channel } = join();
+  let [runs, maxLeases] = [0, 1];
+  channel.fate = (method) =>
+    method === 'LeaseGrant' && cluster.leases.size >= maxLeases ? 'refused' : 'done';
   const work = () => clock.sleep(20_000).then(() => ++runs);
-  cluster.maxLeases = 1;
   const refused = watched(coordinator.once('k', work, { keepMs: 5_000 }));
   await clock.run(21_000);
-  assert.match(String(refused.error), /too many leases/);
-  cluster.maxLeases = 2;
+  assert.match(String(refused.error), /corrupt cluster/);
+  maxLeases = 2;
   const result = watched(coordinator.once('k', work, { keepMs: 5_000 }));
   await settle();
-  cluster.maxLeases = 0;
+  maxLeases = 0;
   await clock.run(24_000);
-  assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
+  assert.deepEqual([result.value, await cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
 });
 
 test('work that hangs does not keep other records from expiring', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator } = join();
   void coordinator.once('hangs', never, { keepMs: 60_000 });
   await coordinator.once('returns', () => 0, { keepMs: 60_000 });
   await clock.run(66_000);
-  assert.deepEqual([cluster.valueOf('hangs'), cluster.valueOf('returns')], ['running', undefined]);
+  assert.deepEqual(
+    [await cluster.valueOf('hangs'), await cluster.valueOf('returns')],
+    ['running', undefined],
+  );
 });
 
 test('a waiting client takes over from one that is cut off, after its signal has fired', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   const claims: Claim[] = [];
   void coordinator.once('k', (claim) => (claims.push(claim), never()), { ttlMs: 5_000 });
@@ -93,7 +97,7 @@ test('a waiting client takes over from one that is cut off, after its signal has
 });
 
 test('work that returns after its claim was lost is recorded, and reports the loss', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const blocking = watched(join().coordinator.once('k', () => clock.jump(20_000)));
   await clock.run(100);
   assert.equal(codeOf(blocking.error), 'COORDINATION_LEASE_LOST');
@@ -105,18 +109,18 @@ test('runs the work once although responses are lost', async () => {
   // One of each is for the claim, and one for the record.
   const losses = ['LeaseGrant', 'Txn'].flatMap((method) => [1, 2].map((nth) => ({ method, nth })));
   for (const { method, nth } of losses) {
-    const { clock, cluster, join } = world();
+    const { clock, cluster, join } = await world();
     const { coordinator, channel } = join();
     let [requests, runs] = [0, 0];
     channel.fate = (request) => (request === method && ++requests === nth ? 'lost' : 'done');
     const result = watched(coordinator.once('k', () => ++runs));
     await clock.run(1_000);
-    assert.deepEqual([result.value, cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
+    assert.deepEqual([result.value, await cluster.valueOf('k')], [{ ran: true, value: 1 }, 'done']);
   }
 });
 
 test('the record is written when the cluster is back, or its absence is reported', async () => {
-  const { clock, cluster, join } = world();
+  const { clock, cluster, join } = await world();
   const { coordinator, channel } = join();
   const work = () => clock.sleep(10).then(() => (channel.fate = () => 'noLeader'));
   const patient = watched(coordinator.once('a', work, { ttlMs: 60_000 }));
@@ -126,11 +130,11 @@ test('the record is written when the cluster is back, or its absence is reported
   assert.equal(codeOf(hasty.error), 'COORDINATION_LEASE_LOST');
   channel.fate = () => 'done';
   await clock.run(1_000);
-  assert.deepEqual([patient.value?.ran, cluster.valueOf('a')], [true, 'done']);
+  assert.deepEqual([patient.value?.ran, await cluster.valueOf('a')], [true, 'done']);
 });
 
 test('reports a claim that was lost between the end of the work and its record', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator, channel } = join();
   const first = watched(coordinator.once('k', () => (channel.fate = () => 'noLeader')));
   await settle();
@@ -144,7 +148,7 @@ test('reports a claim that was lost between the end of the work and its record',
 });
 
 test('close() waits for the work and its record, so no other client repeats it', async () => {
-  const { clock, join } = world();
+  const { clock, join } = await world();
   const { coordinator } = join();
   const first = watched(coordinator.once('k', () => clock.sleep(3_000)));
   await settle();
@@ -155,7 +159,7 @@ test('close() waits for the work and its record, so no other client repeats it',
 });
 
 test('the signal of a claim fires after a failure, but not after a success', async () => {
-  const { coordinator } = world().join();
+  const { coordinator } = (await world()).join();
   const signals: AbortSignal[] = [];
   await coordinator.once('a', ({ signal }) => signals.push(signal));
   const failing = coordinator.once('b', ({ signal }) => {
@@ -171,13 +175,13 @@ test('the signal of a claim fires after a failure, but not after a success', asy
 });
 
 test('does not mistake another value for its record', async () => {
-  const { cluster, join } = world();
-  cluster.put('k', 'data');
+  const { cluster, join } = await world();
+  await cluster.client.put('k', 'data');
   await assert.rejects(join().coordinator.once('k', never), { code: 'COORDINATION_BAD_VALUE' });
 });
 
 test('close() revokes a lease that has no record because the work has failed', async () => {
-  const { cluster, join } = world();
+  const { cluster, join } = await world();
   const { coordinator } = join();
   await assert.rejects(
     coordinator.once('k', () => assert.fail('down')),
@@ -185,15 +189,4 @@ test('close() revokes a lease that has no record because the work has failed', a
   );
   await coordinator.close();
   assert.equal(cluster.leases.size, 0);
-});
-
-test('at most 5000 records share a lease', async () => {
-  const { cluster, join } = world();
-  const { coordinator } = join();
-  for (let record = 0; record <= 5_000; record++) {
-    await coordinator.once('k', () => 0);
-    // The fake cluster is slow with many keys.
-    cluster.delete('k');
-  }
-  assert.equal(cluster.leases.size, 2);
 });

@@ -1,32 +1,13 @@
 import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { PART_BYTES, restoreCluster } from '../../src/client/restore.js';
-import {
-  type Coordinator,
-  type CoordinatorOptions,
-  createCoordinator,
-} from '../../src/coordination/coordinator.js';
+import { type CoordinatorOptions, createCoordinator } from '../../src/coordination/coordinator.js';
 import type { Logger } from '../../src/lib/logger.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { TestCluster } from '../../src/testing/index.js';
 import { ManualClock } from '../manual-clock.js';
-import { FakeChannel, FakeCluster } from './fake-cluster.js';
-
-/**
- * Several coordinators with their own clients, one cluster in memory, and a clock that the test
- * advances.
- */
-export interface World {
-  readonly clock: ManualClock;
-  readonly cluster: FakeCluster;
-  /** The logger of all coordinators. */
-  readonly log: Log;
-  readonly join: (options?: JoinOptions) => {
-    readonly coordinator: Coordinator;
-    readonly channel: FakeChannel;
-    readonly client: ClusterClient;
-  };
-}
+import { FaultyChannel } from './faulty-channel.js';
+import { InstantMember } from './instant-member.js';
 
 export interface JoinOptions extends CoordinatorOptions {
   readonly host?: string;
@@ -95,10 +76,14 @@ export function never(): Promise<never> {
   return new Promise(() => undefined);
 }
 
-export function world(): World {
+/**
+ * Several coordinators with their own clients and one logger, a cluster of one member, and a clock
+ * that the test advances.
+ */
+export async function world() {
   const clock = new ManualClock();
-  const cluster = new FakeCluster(clock);
-  clock.onStep = () => cluster.expire();
+  const cluster = new InstantMember(clock);
+  await cluster.start();
   let next = 0;
   let pid = 0;
   const random = { below: (bound: number) => ++next % bound };
@@ -107,8 +92,8 @@ export function world(): World {
     clock,
     cluster,
     log,
-    join({ host = 'fake', skewMs = 0, ...options } = {}) {
-      const channel = new FakeChannel(cluster, clock);
+    join({ host = 'fake', skewMs = 0, ...options }: JoinOptions = {}) {
+      const channel = new FaultyChannel(cluster.connect(), clock);
       const client = new ClusterClient([channel], { clock, random });
       const process = { host, pid: ++pid, unixMs: () => clock.now() + skewMs };
       return {

@@ -136,6 +136,14 @@ export const heartbeat: AppendEntriesArgs = {
   logSummary: undefined,
 };
 
+/** The options of member 1 of `ids`. */
+export function memberOptions(ids: readonly bigint[]): MemberOptions {
+  const unnamed = { name: '', peerURLs: [], clientURLs: [], isLearner: false };
+  const initialMembers = ids.map((id) => ({ id, ...unnamed }));
+  const identity = { memberId: 1n, clusterId: 7n, name: 'm1', clientURLs: [], initialMembers };
+  return { ...defaultMemberOptions, ...identity };
+}
+
 export interface Started {
   readonly member: Member;
   readonly disk: FaultyDisk;
@@ -170,21 +178,7 @@ export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
       const disk = new FaultyDisk();
       const failures: Error[] = [];
       const member = await Member.start(
-        {
-          ...defaultMemberOptions,
-          memberId: 1n,
-          clusterId: 7n,
-          name: 'm1',
-          clientURLs: [],
-          initialMembers: ids.map((id) => ({
-            id,
-            name: '',
-            peerURLs: [],
-            clientURLs: [],
-            isLearner: false,
-          })),
-          ...more,
-        },
+        { ...memberOptions(ids), ...more },
         {
           clock,
           random: new SystemRandom(),
@@ -261,14 +255,19 @@ export async function restoreOwnBackup(
   }
 }
 
-/** Saves a backup of `member`, and starts a new cluster of one from it. */
-export async function restoredFrom(t: TestContext, member: Member) {
+/** Saves a backup of `member`, and restores it to an empty disk as a cluster of one. */
+export async function restoreBackup(t: TestContext, member: Member, disk: Disk, bumpRevision = 0) {
   const path = join(await temporaryDirectory(t), 'backup.db');
   await writeFile(path, await backupOfMember(member));
+  const { memberId, clusterId, initialMembers: members } = memberOptions([1n]);
+  const options = { memberId, clusterId, members, bumpRevision };
+  await withBackup(path, {}, (content) => restoreMember(disk, content, options));
+}
+
+/** Starts a new cluster of one from a backup of `member`. */
+export async function restoredFrom(t: TestContext, member: Member) {
   const home = await memberHome(t, [1n]);
-  const members = [{ id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false }];
-  const options = { memberId: 1n, clusterId: 7n, members, bumpRevision: 0 };
-  await withBackup(path, {}, (content) => restoreMember(home.disk, content, options));
+  await restoreBackup(t, member, home.disk);
   return home.start();
 }
 
