@@ -373,7 +373,7 @@ async function change(
 }
 
 /** Requests a membership change from a member, which may not be the leader. */
-export function requestChange(
+function requestChange(
   raft: Raft,
   what: string,
   { id, name }: Member,
@@ -386,7 +386,7 @@ export function requestChange(
 }
 
 /** Begins a joint change. The other members of the configuration become learners. */
-export function requestVoters(
+function requestVoters(
   raft: Raft,
   members: readonly Member[],
 ): ReturnType<typeof changeConfiguration> {

@@ -20,10 +20,9 @@ export class Member implements Endpoint {
   /** The error that stopped it, until the output contains it. */
   unreportedFailure: string | null = null;
   /**
-   * Milliseconds that the next elections add to the shortest timeout. Then `drawAnother` applies.
+   * Milliseconds that the next elections add to the shortest timeout. Later ones add a fixed time.
    */
   readonly draws: number[] = [];
-  drawAnother = (bound: number): number => Math.floor(bound / 2) + 20 * Number(this.id);
   onApply: (entry: LogEntry) => void = () => {};
   /** Handles requests that followers forward to it as the leader. */
   onForwardedRequest: NonNullable<RaftPorts['onForwardedRequest']> = async () => undefined;
@@ -146,7 +145,7 @@ export class Member implements Endpoint {
         if (bound !== this.options.electionTimeoutMs) {
           return (Number(this.id) * 1000 + ++this.#drawn) % bound;
         }
-        return this.draws.shift() ?? this.drawAnother(bound);
+        return this.draws.shift() ?? Math.floor(bound / 2) + 20 * Number(this.id);
       },
     };
   }
