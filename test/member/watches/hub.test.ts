@@ -13,7 +13,7 @@ import {
 import { Driver } from '../../kv/support.js';
 import { RecordingListener, watchOf } from './support.js';
 
-// Limits and rare cases. model.test.ts checks which events a watch receives.
+// Limits and rare cases. model.slow.test.ts checks which events a watch receives.
 
 async function start(options: HubOptions = {}) {
   const driver = await Driver.start();
