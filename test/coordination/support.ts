@@ -92,7 +92,7 @@ export async function world() {
     clock,
     cluster,
     log,
-    join({ host = 'fake', skewMs = 0, ...options }: JoinOptions = {}) {
+    join: ({ host = 'fake', skewMs = 0, ...options }: JoinOptions = {}) => {
       const channel = new FaultyChannel(cluster.connect(), clock);
       const client = new ClusterClient([channel], { clock, random });
       const process = { host, pid: ++pid, unixMs: () => clock.now() + skewMs };
