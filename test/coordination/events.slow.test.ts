@@ -1,4 +1,4 @@
-// The events that need a real member. events.test.ts has the others.
+// The events that need a real member. simulated-events.slow.test.ts has the others.
 import assert from 'node:assert/strict';
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
