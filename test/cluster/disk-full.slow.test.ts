@@ -9,8 +9,8 @@ import { SmallDisk } from './small-disk.js';
 import { assertMembersEqual, Writers } from './writers.js';
 
 /*
- * Members on a real file system that is full. test/member/disk-full.test.ts and disk-space.test.ts
- * test the same without one.
+ * Members on a real file system that is full. test/member/disk-full.test.ts and
+ * disk-space.slow.test.ts test the same without one.
  */
 
 const MIB = 1024 * 1024;
