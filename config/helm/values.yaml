@@ -90,6 +90,9 @@ networkPolicy:
   metrics: []
   # Further entries of `ingress`, such as for a sidecar.
   extraIngress: []
+  # The TCP ports that the updater may call, besides DNS and the probes of the members. They must
+  # include the port of the API server: see `kubectl get endpoints kubernetes --namespace default`.
+  updaterPorts: [443, 6443, 8443, 16443]
 
 # The service for clients.
 service:

@@ -14,31 +14,13 @@ import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
 import { lookupUntil } from '../lib/names.js';
+import { shownName } from '../member/status/checks.js';
+import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
-import { backupFindings, discoveryProblems, tryBackupDir } from './backup-checks.js';
-import {
-  alarmsOf,
-  askEndpoints,
-  type ClusterReport,
-  divergedIds,
-  furthestIndex,
-  type MemberView,
-  notableZones,
-  notAnswering,
-  notStoring,
-  shownName,
-  STALLED_ADVICE,
-  troublesOf,
-  type Verdict,
-  verdict,
-  versionOf,
-  viewCluster,
-  voterOptionsOf,
-  type Zone,
-  zoneLine,
-} from './cluster-view.js';
+import { tryBackupDir } from './backup-checks.js';
+import { askEndpoints, type ClusterReport, type MemberView, viewCluster } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
 import { explainEndpoint, Failure } from './failure.js';
 import { globalFlags } from './globals.js';
@@ -353,12 +335,12 @@ async function checkCluster(
     const advice = isRejection(thrown) ? '' : 'start the members, or set --endpoints';
     return [unavailable('cluster', found, advice)];
   }
-  const serving = cluster.views.filter(({ status, endpoint }) => status && endpoint !== '');
+  const serving = cluster.members.filter(({ status, endpoint }) => status && endpoint !== '');
   const more = await Promise.all([
     checkClientUrls(serving, globals),
     ...serving.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
   ]);
-  return [...judgeCluster(cluster), ...more.flat()];
+  return [...showVerdict(cluster), ...more.flat()];
 }
 
 /** Clients that take their endpoints from the member list need these URLs. */
@@ -367,128 +349,27 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
     globals,
     views.map(({ endpoint }) => endpoint),
   );
-  const absent = views.filter(({ member, endpoint }) => {
+  const absent = views.filter(({ id, endpoint }) => {
     const answer = answers.get(endpoint);
     // A member that wants a user has answered nevertheless.
-    return answer instanceof Error ? !isRejection(answer) : answer?.header.memberId !== member.ID;
+    return answer instanceof Error ? !isRejection(answer) : answer?.header.memberId !== id;
   });
   if (absent.length === 0) return [];
-  const names = absent.map(({ member }) => shownName(member));
+  const names = absent.map(shownName);
   const urls = absent.map(({ endpoint }) => endpoint).join(', ');
   const advice =
     'this is normal behind a forwarded port; otherwise check --advertise-client-urls and firewalls';
   return [warning('client URLs', `from here, ${notAnswering(names)} at ${urls}`, advice)];
 }
 
-/** A healthy member can be this many entries behind during a burst of writes. */
-const USUAL_LAG = 5_000;
-
-export function judgeCluster(report: ClusterReport): Finding[] {
-  const { views, remedy } = report;
-  const whole = verdict(views);
-  const voters = views.filter(
-    ({ member, voteChange }) => !member.isLearner && voteChange !== 'losing',
-  ).length;
-  const versions = new Set(views.flatMap(({ status }) => (status ? versionOf(status) : [])));
-  const findings = [
-    whole.state === 'healthy'
-      ? ok('cluster', whole.line)
-      : error('cluster', whole.line, whole.hasMajority ? '' : uncapitalized(remedy)),
-  ];
-  if (voters % 2 === 0 && whole.hasMajority) {
-    const isSelfManaged = views.some(({ phase }) => phase !== '');
-    findings.push(
-      warning(
-        'cluster',
-        `${voters} voting members tolerate as many failures as ${voters - 1}`,
-        isSelfManaged ? 'start another replica' : 'add or remove a member',
-      ),
-    );
-  }
-  findings.push(...notableZones(whole).map((zone) => judgeZone(zone, whole)));
-  findings.push(
-    ...voterOptionsOf(report).map(({ found, advice }) => warning('voters', found, advice)),
-  );
-  // A restart would not help a member that has diverged. Its alarm has the advice.
-  const others = views.filter(({ member }) => !divergedIds(views).includes(member.ID));
-  findings.push(...others.map((view) => judgeMember(view, furthestIndex(views), whole)));
-  if (versions.size > 1) {
-    findings.push(
-      warning(
-        'versions',
-        `members have different versions: ${[...versions].sort().join(', ')}`,
-        'upgrade all, one by one',
-      ),
-    );
-  }
-  return [
-    ...findings,
-    ...troublesOf(views).map(({ found, advice }) => error('member', found, advice)),
-    ...alarmsOf(views).map(({ found, advice }) => error('alarms', found, advice)),
-    ...backupFindings(views).map((found) => ({ ...found, check: 'backups' })),
-    ...discoveryProblems(views).map(({ found, advice }) => warning('discovery', found, advice)),
-  ];
-}
-
-/** A cluster that survives no failure at all has other findings. */
-function judgeZone(zone: Zone, { tolerance, zones }: Verdict): Finding {
-  if (zone.survivesLoss) return ok('zones', zoneLine(zone));
-  const advice =
-    zones.length < 3
-      ? 'run members in at least three zones'
-      : 'it needs healthy voters in at least three zones';
-  return warning('zones', zoneLine(zone), tolerance > 0 ? advice : '');
-}
-
-const uncapitalized = (text: string): string => text.replace(/^./, (first) => first.toLowerCase());
-
-/** @param furthest the highest applied index of all members */
-function judgeMember(view: MemberView, furthest: number, { hasMajority }: Verdict): Finding {
-  const { member, status, phase } = view;
-  if (status === null) return judgeSilentMember(view, hasMajority);
-  const name = shownName(member);
-  if (!hasMajority) {
-    return ok('member', `${name} answers, and has applied index ${status.raftAppliedIndex}`);
-  }
-  const lag = furthest - status.raftAppliedIndex;
-  if (status.leader === 0n) {
-    return error(
-      'member',
-      `${name} has no leader`,
-      'check its log and its connections to its peers',
-    );
-  }
-  if (view.isUnhealthy) {
-    return (member.isLearner ? warning : error)('member', notStoring([name]), STALLED_ADVICE);
-  }
-  if (lag > USUAL_LAG) {
-    return warning('member', `${name} is ${lag} entries behind`, 'check its disk and its network');
-  }
-  if (!member.isLearner) {
-    return ok('member', `${name} is ${status.leader === member.ID ? 'the leader' : 'a follower'}`);
-  }
-  if (phase !== '') return ok('member', `${name} is a learner`);
-  const advice = `\`raftkv member promote ${name}\` once it has caught up`;
-  return warning('member', `${name} is a learner`, advice);
-}
-
-/** A self-managed cluster replaces and removes its members itself, while it has a leader. */
-function judgeSilentMember(
-  { member, phase, error: why }: MemberView,
-  hasMajority: boolean,
-): Finding {
-  const name = shownName(member);
-  const found = `${name} does not answer: ${why}`;
-  const isExpected = member.isLearner && phase !== '' && phase !== 'running';
-  if (isExpected) return ok('member', `${name} is a learner (${phase})`);
-  if (!hasMajority) return error('member', found, 'restart it with its data');
-  if (phase === '') {
-    return error('member', found, 'restart it, or replace it with `raftkv member replace`');
-  }
-  if (!member.isLearner) {
-    return error('member', found, 'restart it, or start another replica, which gets its vote');
-  }
-  return warning('member', found, 'restart it, or wait until the cluster removes this learner');
+/** The findings of the cluster, and why the members that have no status do not answer here. */
+function showVerdict({ verdict, members }: ClusterReport): Finding[] {
+  return [verdict.summary, ...verdict.findings].map((one) => {
+    const { severity, subject, memberIds, message, remedy } = one;
+    const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
+    const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
+    return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
+  });
 }
 
 const TOLERATED_SECONDS = 5;

@@ -1,10 +1,11 @@
 import { formatId } from '../lib/ids.js';
 import { ClusterService, type Member } from '../rpc/generated/etcdserverpb.js';
-import { shownName } from './cluster-view.js';
 import type { Command } from './command.js';
 import { withClient } from './connect.js';
 import { badArguments, type Failure } from './failure.js';
 import { idOf, isId } from './values.js';
+
+type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
 
 /**
  * The ID for a name or an ID in hexadecimal. An ID need not belong to a member. Null for an unknown
@@ -12,7 +13,7 @@ import { idOf, isId } from './values.js';
  *
  * @throws Failure if the text fits several members: names need not be unique, and can look like IDs
  */
-export function findMemberId(members: readonly Member[], text: string): bigint | null {
+export function findMemberId(members: readonly Listed[], text: string): bigint | null {
   const id = isId(text) ? idOf(text) : null;
   const found = members.filter(({ ID, name }) => ID === id || (name !== '' && name === text));
   if (found.length <= 1) return found[0]?.ID ?? id;
@@ -22,8 +23,11 @@ export function findMemberId(members: readonly Member[], text: string): bigint |
   );
 }
 
-export function unknownMember(members: readonly Member[], text: string): Failure {
-  const names = members.map(shownName).sort().join(', ');
+export function unknownMember(members: readonly Listed[], text: string): Failure {
+  const names = members
+    .map(({ ID, name }) => name || formatId(ID))
+    .sort()
+    .join(', ');
   return badArguments(`no member has the name or ID "${text}"; the members are ${names}`);
 }
 

@@ -1,7 +1,14 @@
 import { render } from 'preact';
 import { useEffect, useState } from 'preact/hooks';
 import { needsLogin, session } from './data/api.js';
-import { clusterError, keepClusterFresh, leader, resilience } from './data/cluster.js';
+import {
+  clusterError,
+  colorFor,
+  keepClusterFresh,
+  leader,
+  summary,
+  titleFor,
+} from './data/cluster.js';
 import { isReadOnly } from './data/settings.js';
 import { KeysPage } from './pages/keys.js';
 import { LeasesPage } from './pages/leases.js';
@@ -67,11 +74,11 @@ function ClusterState() {
       </span>
     );
   }
-  const state = resilience.value;
+  const state = summary.value;
   return (
-    <span class={`tag ${state?.health ?? ''}`} role="status" title={state?.text}>
+    <span class={`tag ${state ? colorFor(state) : ''}`} role="status" title={state?.message}>
       {state
-        ? `${state.title}${leader.value ? ` · ${leader.value.name} leads` : ''}`
+        ? `${titleFor(state)}${leader.value ? ` · ${leader.value.name} leads` : ''}`
         : 'Connecting …'}
     </span>
   );

@@ -168,11 +168,11 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const isOwn = this.#thread !== null;
     // A member sends nothing while it starts. Its own process has its log.
     const isStarting = this.#hello !== null && !this.#hasState;
-    if (isStarting ? isOwn : this.#hello !== null && pid === undefined) return;
+    if (isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;
     if (isStarting) {
-      const reason = `process ${pid ?? 'of 0.2.0'} starts the member; its log says why it waits`;
+      const reason = `process ${String(pid)} starts the member; its log says why it waits`;
       return this.#log.warn('start', { dataDir, reason }, WAITING);
     }
     const who = pid ? `process ${pid}, which runs the member,` : 'the process that runs the member';

@@ -15,7 +15,7 @@ import { IS_WINDOWS, modeOfOthers } from '../lib/files.js';
 import { removeLeftOver } from '../net/unix-socket.js';
 import { connectToPipe, listenOnPipe } from './named-pipe.js';
 
-/** The limit of macOS. Processes of release 0.2.0 connect to no longer path on Linux either. */
+/** The limit of macOS. All systems use it, so that all processes choose the same path. */
 const MAX_PATH_BYTES = 103;
 const SOCKET_NAME = 'socket';
 /** Errors of `connect` while no member listens, or while it accepts no connections. */

@@ -9,7 +9,7 @@ import type { MembershipChange, NodeStatus } from './status.js';
 /**
  * Raise it with each incompatible change of this file or of frames.ts. During a reload, processes
  * with different releases of raftkv share a member. The names of the options in `hello` belong to
- * the protocol too: see `transmittedOptions`.
+ * the protocol too.
  */
 export const PROTOCOL_VERSION = 1;
 
@@ -43,7 +43,7 @@ export interface CallHead {
 export type NodeHead =
   | CallHead
   | { readonly kind: 'halfClose' | 'cancel' }
-  /** The sender is a command of `raftkv`, which never takes the member over. 0.2.0 ignores it. */
+  /** The sender is a command of `raftkv`, which never takes the member over. */
   | { readonly kind: 'command' }
   /** The node closes its coordinators, and will then disconnect. */
   | { readonly kind: 'closing' }
@@ -56,8 +56,8 @@ export type MemberHead =
       readonly kind: 'hello';
       readonly version: number;
       readonly options: SharedNodeOptions;
-      /** The process of the member. Absent in 0.2.0, which does not repeat its state either. */
-      readonly pid?: number;
+      /** The process of the member. */
+      readonly pid: number;
     }
   /** The first one says that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }

@@ -4,14 +4,6 @@ import type { SharedNodeOptions } from './node-options.js';
 /** Errors do not show their values. */
 const SECRET = /secret/i;
 
-/** The options in the frame `hello`. Nodes of 0.2.0 compare them under their own names. */
-export function transmittedOptions(options: SharedNodeOptions): SharedNodeOptions {
-  if (options.cluster === undefined) return options;
-  const { allowBootstrap, ...others } = options.cluster;
-  const cluster = { ...others, allowFounding: allowBootstrap };
-  return { ...options, cluster };
-}
-
 /**
  * Checks that a node asks for the member that already runs in its data directory.
  * @throws ConfigError that names each option that differs
@@ -41,6 +33,7 @@ function flatten(options: object, prefix = ''): Map<string, unknown> {
     if (typeof value === 'object' && value !== null && !Array.isArray(value)) {
       for (const [path, inner] of flatten(value, `${prefix}${key}.`)) values.set(path, inner);
     } else if (typeof value !== 'function') {
+      // Members of 0.3.0 send this option under its former name.
       values.set(prefix + (key === 'allowFounding' ? 'allowBootstrap' : key), value);
     }
   }

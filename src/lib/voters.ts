@@ -1,4 +1,4 @@
-/* Arithmetic on voters that the server, the command line and the web console share. */
+/* Arithmetic on voters that the server and the command line share. */
 
 const MAX_VOTERS = 9;
 
@@ -28,7 +28,7 @@ export function majorityOf(voters: number): number {
 }
 
 /** See `DescribedMember` in proto/status.proto. */
-export interface Vote {
+interface Vote {
   readonly isLearner: boolean;
   readonly voteChange: string;
 }

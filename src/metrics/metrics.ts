@@ -8,8 +8,9 @@ import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
 import type { MemberApi, MemberStatus } from '../member/api.js';
+import { withCode } from '../member/status/findings.js';
 import type { MemberMeters } from '../member/status/meters.js';
-import { ALARM_NAMES } from '../member/status/problems.js';
+import { ALARM_NAMES } from '../member/status/own-findings.js';
 import type { ConnectionBudget } from '../net/connection-budget.js';
 import type { MemoryBudget } from '../net/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
@@ -96,6 +97,7 @@ export async function memberMetrics(sources: MetricsSources): Promise<string> {
   addKeySpace(out, status, meters);
   addDisk(out, disk, meters);
   addLimits(out, meters);
+  addFindings(out, meters);
   addPeers(out, peers, status.memberId, meters.members);
   addCalls(out, calls);
   addClients(out, sources);
@@ -204,11 +206,6 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
       meters.failureTolerance,
     );
   }
-  out.gauge(
-    'raftkv_second_cluster',
-    'Whether discovery shows another cluster to this leader.',
-    meters.seesSecondCluster,
-  );
   out.counter(
     'raftkv_automatic_member_changes_total',
     'Changes of its members that a self-managed cluster has made by itself.',
@@ -341,7 +338,6 @@ function addDisk(
       disk.freeBytes,
     );
   }
-  out.gauge('raftkv_disk_low', 'Whether there is too little free space.', disk.isLow);
   out.gauge(
     'raftkv_data_damaged',
     'Whether the member waits for a snapshot to replace damaged data.',
@@ -368,6 +364,25 @@ function addLimits(out: MetricsText, { quotaBytes, memory, alarms }: MemberMeter
       },
       1,
     ]),
+  );
+}
+
+function addFindings(out: MetricsText, { findings }: MemberMeters): void {
+  const severities = new Map(findings.map(({ code, severity }) => [code, severity]));
+  out.gauge(
+    'raftkv_finding',
+    'What this member finds about the health of the cluster without asking others.',
+    [...severities].map(([code, severity]) => [{ code, severity }, 1]),
+  );
+  out.gauge(
+    'raftkv_second_cluster',
+    'Whether discovery shows another cluster to this leader.',
+    withCode(findings, 'SECOND_CLUSTER') !== undefined,
+  );
+  out.gauge(
+    'raftkv_disk_low',
+    'Whether there is too little free space.',
+    withCode(findings, 'DISK_LOW') !== undefined,
   );
 }
 

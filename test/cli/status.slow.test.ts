@@ -31,7 +31,7 @@ test('status, doctor and the metrics describe a self-managed cluster', options, 
   });
   t.after(() => node.close());
   await shows(/^r4 +\w+ +learner +\d+/m);
-  await shows(/^ok +member +r4 is a learner$/m, 'doctor');
+  await shows(/^ok +cluster +cluster healthy: .* 1 learner/m, 'doctor');
   await node.close();
   await shows(/r4 .* unreachable \(learner, stopped\) .*\n.*3 of 3 members, quorum 2, 1 learner/);
   const { text } = await asked.probe('/metrics');

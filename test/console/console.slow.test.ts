@@ -288,16 +288,16 @@ test(
 test('shows a member that was killed, and reports when its own member was', options, async () => {
   const [serving, other] = cluster.members as readonly [MemberProcess, MemberProcess];
   await open('');
-  await page.getByText('The cluster survives the failure of one more member.').waitFor();
+  await page.getByText('tolerates 1 failure').waitFor();
   await other.kill();
   await page.getByRole('article', { name: other.name }).getByText('no response').waitFor();
-  await page.getByText('If another member fails, writes stop.').waitFor();
+  await page.getByText('tolerates no more failures').waitFor();
   other.start();
-  await page.getByText('The cluster survives the failure of one more member.').waitFor();
+  await page.getByText('tolerates 1 failure').waitFor();
   await serving.kill();
   await page.getByRole('status').getByText('This member does not respond.').waitFor();
   serving.start();
-  await page.getByText('The cluster survives the failure of one more member.').waitFor();
+  await page.getByText('tolerates 1 failure').waitFor();
 });
 
 test('reports an automatic restore until the alarm is disarmed', options, async (t) => {
@@ -309,12 +309,27 @@ test('reports an automatic restore until the alarm is disarmed', options, async 
   member.start([`--restore-from=${backup}`]);
   await restored.ready();
   await page.goto(urlOf(member, ''));
-  await page.getByRole('status').getByText('Restored').waitFor();
+  await page.getByRole('status').getByText('Degraded').waitFor();
   const alarm = page.getByRole('alert').filter({ hasText: `restored ${backup}` });
   await alarm.getByRole('button', { name: 'Disarm' }).click();
   await page.getByRole('dialog').getByRole('button', { name: 'Disarm' }).click();
   await alarm.waitFor({ state: 'detached' });
-  await page.getByRole('status').getByText('Working').waitFor();
+  await page.getByRole('status').getByText('Healthy').waitFor();
+});
+
+test('shows a member that has diverged until the alarm is disarmed', options, async () => {
+  const [serving] = cluster.members as readonly [MemberProcess];
+  const body = JSON.stringify({ action: 'ACTIVATE', memberID: '255', alarm: 'DIVERGED' });
+  await fetch(`http://127.0.0.1:${serving.clientPort}/v3/maintenance/alarm`, {
+    method: 'POST',
+    body,
+  });
+  await open('');
+  await page.getByRole('status').getByText('Degraded').waitFor();
+  const alarm = page.getByRole('alert').filter({ hasText: 'alarm DIVERGED at ff' });
+  await alarm.getByRole('button', { name: 'Disarm' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Disarm' }).click();
+  await page.getByRole('status').getByText('Healthy').waitFor();
 });
 
 test('without a majority, offers nothing that needs one', options, async () => {
@@ -325,12 +340,12 @@ test('without a majority, offers nothing that needs one', options, async () => {
     await page.getByRole('heading', { name: 'No majority' }).waitFor();
     await page.getByRole('article', { name: serving.name }).getByText('no leader').waitFor();
     const text = await page.getByRole('region', { name: 'Members' }).innerText();
-    assert.match(text, /Start it with its data/);
+    await page.getByText('start the missing voters').waitFor();
     assert.doesNotMatch(text, /candidate|member replace|Remove|Make leader|up to date/i);
   } finally {
     for (const other of others) other.start();
   }
-  await page.getByText('The cluster survives the failure of one more member.').waitFor();
+  await page.getByText('tolerates 1 failure').waitFor();
 });
 
 test('charts show only the times of their samples', options, async () => {

@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import fc from 'fast-check';
-import { absenceOf } from '../../src/console/data/absence.js';
 import { call, session } from '../../src/console/data/api.js';
 import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/data/bytes.js';
 import { followKey, type KeyEvent, readHistory } from '../../src/console/data/keys.js';
@@ -305,20 +304,4 @@ test('the tree takes a key with any number of separators, and any number of chan
   const entry = { key: 'b', value: '', createRevision: 2, modRevision: 2, version: 1, lease: '0' };
   tree.apply(new Array<KeyEvent>(200_000).fill({ isDelete: true, entry }));
   assert.equal(tree.revision, 2);
-});
-
-test('a learner that a self-managed cluster expects to be absent is no problem', () => {
-  for (const phase of ['joining', 'stopped', 'leaving']) {
-    assert.equal(absenceOf({ isLearner: true, phase }, true).isExpected, true);
-    assert.equal(absenceOf({ isLearner: false, phase }, true).isExpected, false);
-  }
-  assert.equal(absenceOf({ isLearner: true, phase: '' }, true).isExpected, false);
-  assert.match(
-    absenceOf({ isLearner: true, phase: 'running' }, true).text,
-    /The cluster removes it/,
-  );
-  assert.match(
-    absenceOf({ isLearner: false, phase: 'running' }, true).text,
-    /start another replica/,
-  );
 });

@@ -12,6 +12,11 @@ import { writeUmbrella } from './umbrella.js';
 
 type Labels = Readonly<Record<string, string>>;
 
+interface Rule {
+  readonly ports: readonly { port: number }[];
+  readonly from?: readonly object[];
+}
+
 interface Rendered {
   readonly kind: string;
   readonly metadata: {
@@ -26,7 +31,10 @@ interface Rendered {
     readonly template?: Pod & {
       readonly spec: { terminationGracePeriodSeconds: number; shareProcessNamespace?: boolean };
     };
-    readonly ingress?: readonly { ports: readonly { port: number }[]; from?: readonly object[] }[];
+    readonly podSelector?: { readonly matchLabels?: Labels };
+    readonly policyTypes?: readonly string[];
+    readonly ingress?: readonly Rule[];
+    readonly egress?: readonly Rule[];
   };
 }
 
@@ -57,7 +65,6 @@ test('helm lint has no objection', async () => {
 test('values that are misspelled or would stop the cluster are rejected', async () => {
   for (const [flags, reason] of [
     ['replica=5', /replica.* not allowed/],
-    ['allowFounding=false', /use allowBootstrap/],
     ['replicaCount=5', /use replicas/],
     ['replicas=1', /needs a replica for each voter/],
     ['replicas=1 --is-upgrade', /keep their votes/],
@@ -92,12 +99,32 @@ test('all objects have the namespace and the common labels', async () => {
 });
 
 test('the updater has the image and the variables of the members', async () => {
-  const flags = `--values=${OTHER_VALUES} --set zone.from=pod`;
+  const without = 'auth.existingSecret=,s3.existingSecret=,backups.encryption.existingSecret=';
+  const flags = `--values=${OTHER_VALUES} --set zone.from=pod,${without}`;
   const [member] = (await podOf('StatefulSet', flags)).spec.containers;
   const [updater] = (await podOf('Deployment', flags)).spec.containers;
   const { env, image, volumeMounts } = updater;
   const shared = env.filter(({ name }) => !name.startsWith('UPDATER_'));
   assert.deepEqual([image, shared, volumeMounts], [member.image, member.env, member.volumeMounts]);
+});
+
+test('the updater has only the secrets that it checks', async () => {
+  const secrets = ['auth', 's3', 'backups.encryption', 'tls', 'peerSecret'];
+  const flags = `--set ${secrets.map((name) => `${name}.existingSecret=of-${name}`).join()}`;
+  const usedBy = async (kind: string) => {
+    const pod = JSON.stringify(await podOf(kind, flags));
+    return secrets.filter((name) => pod.includes(`of-${name}`));
+  };
+  assert.deepEqual(await usedBy('StatefulSet'), secrets);
+  assert.deepEqual(await usedBy('Deployment'), ['tls', 'peerSecret']);
+});
+
+test('nobody reaches the updater, and it reaches no port for clients or peers', async () => {
+  const { spec } = (await objectsOf()).findLast(({ kind }) => kind === 'NetworkPolicy') ?? {};
+  assert.deepEqual(spec?.podSelector?.matchLabels, (await podOf('Deployment')).metadata.labels);
+  assert.deepEqual([spec?.policyTypes, spec?.ingress], [['Ingress', 'Egress'], undefined]);
+  const ports = spec?.egress?.flatMap(({ ports }) => ports.map(({ port }) => port));
+  assert.deepEqual(ports, [2381, 53, 53, 443, 6443, 8443, 16443]);
 });
 
 test('an updater cannot act on another image or other options than it has checked', async () => {

@@ -16,7 +16,10 @@ import { Release } from './release.js';
 import { eventually, idsOf, PROJECT } from './support.js';
 import { writeUmbrella } from './umbrella.js';
 
-const FIRST_RELEASE = '3310c23e31e2274314e75083b648e5fa07262a43';
+const COMMITS = {
+  '0.2.0': '3310c23e31e2274314e75083b648e5fa07262a43',
+  '0.3.0': '2344e53113bbb0b304ca72cc62d53f3fb2cdc430',
+};
 const NAMES = ['raftkv-0', 'raftkv-1', 'raftkv-2'];
 /** It passes the check of the configuration, but no pod has this address. */
 const CANNOT_LISTEN = '--set options.listen-peer-urls=http://192.0.2.7:2380';
@@ -158,6 +161,20 @@ for (const [title, namespace, deploy] of [
   });
 }
 
+test('a rollback from five voters to three keeps the majority', async (t) => {
+  const release = new Release(kubernetes, 'rollback');
+  await release.install();
+  t.after(() => release.stop());
+  await release.upgrade('--set replicas=5,voters=5');
+  await release.settled(5, 5);
+  const remaining = NAMES.map((name) => release.pod(name));
+  await release.run('helm rollback raftkv');
+  await assertStopsNone(release, remaining, /raftkv-2 cannot be spared.*member set-voters/);
+  await release.pod('raftkv-0').exec('raftkv', 'member', 'set-voters', '3');
+  await release.settled(3);
+  assert.ok(remaining.every((pod) => pod.isTerminating));
+});
+
 test('without storage, an upgrade leaves the last copy of the data alone', async (t) => {
   const release = new Release(kubernetes, 'temporary');
   await release.install('--set storage.enabled=false');
@@ -251,39 +268,31 @@ describe('twice within another chart', () => {
   });
 });
 
-const hasFirstRelease = spawnSync('git', ['cat-file', '-e', FIRST_RELEASE], { cwd: PROJECT });
-const skip = hasFirstRelease.status !== 0 && 'this clone lacks the commit of 0.2.0';
+const isMissing = (commit: string) =>
+  spawnSync('git', ['cat-file', '-e', commit], { cwd: PROJECT }).status !== 0;
+const skip = Object.values(COMMITS).some(isMissing) && 'this clone lacks the earlier releases';
 
-test('from the chart of 0.2.0, which has rendered the peer secret', { skip }, async (t) => {
-  const release = new Release(kubernetes, 'earlier');
-  const archive = join(kubernetes.folder, 'earlier.tgz');
-  const flags = [`--output=${archive}`, '--prefix=raftkv/', `${FIRST_RELEASE}:config/helm`];
+/** Installs the chart of an earlier release. Its pods run the present program. */
+async function installChart(release: Release, version: keyof typeof COMMITS, values: string) {
+  const archive = join(kubernetes.folder, `${version}.tgz`);
+  const flags = [`--output=${archive}`, '--prefix=raftkv/', `${COMMITS[version]}:config/helm`];
   await run('git', ['archive', ...flags], { cwd: PROJECT });
-  // The pods run the present program, which rejects this option.
-  await release.run(
-    `helm install raftkv ${archive} --create-namespace --set options.allow-founding=`,
-  );
+  await release.run(`helm install raftkv ${archive} --create-namespace --set ${values}`);
+}
+
+test('from the chart of 0.3.0', { skip }, async (t) => {
+  const release = new Release(kubernetes, 'previous');
+  await installChart(release, '0.3.0', 'image.tag=previous');
   t.after(() => release.stop());
-  await release.run('kubectl rollout status statefulset/raftkv --timeout=5m');
+  const ids = idsOf(await release.settled(3));
   const running = NAMES.map((name) => release.pod(name));
-  const status = await eventually(() =>
-    release.pod('raftkv-0').exec('raftkv', 'status', '-w=json'),
-  );
-
-  // The steps of docs/how-to/kubernetes.md, at first without those for the secret.
-  const strategy = { spec: { updateStrategy: { type: 'OnDelete', rollingUpdate: null } } };
-  const patch = `kubectl patch statefulset raftkv --patch=${JSON.stringify(strategy)}`;
-  await release.run(patch);
   await upgrade(release, '');
-  await assertStopsNone(release, running, /has lost the key/);
-  await release.run('helm rollback raftkv');
-  // The garbage collector does not run here.
-  await release.run('kubectl delete replicaset,pod -l app.kubernetes.io/name=raftkv-updater');
-
-  await release.run(patch);
-  await release.run('kubectl annotate secret raftkv-peer helm.sh/resource-policy=keep');
-  await upgrade(release, '--set peerSecret.existingSecret=raftkv-peer');
-  await recovered(release, /^raftkv-updater/);
+  assert.deepEqual(idsOf(await release.settled(3)), ids);
   assert.ok(running.every((pod) => pod.isTerminating));
-  assert.ok(idsOf(await release.settled(3)).every((id) => status.includes(id)));
+});
+
+test('an upgrade from the chart of 0.2.0 is refused', { skip }, async () => {
+  const release = new Release(kubernetes, 'earlier');
+  await installChart(release, '0.2.0', 'replicas=0');
+  await assert.rejects(upgrade(release, ''), /upgrade to the chart and the image of 0.3.0 first/);
 });

@@ -3,12 +3,10 @@ import assert from 'node:assert/strict';
 import { chmodSync, existsSync, rmSync, statSync } from 'node:fs';
 import { dirname } from 'node:path';
 import { afterEach, beforeEach, test } from 'node:test';
-import { MemberConnection, type Notice } from '../../src/embed/member-connection.js';
-import { connectPrivately, memberSocket } from '../../src/embed/member-socket.js';
+import { memberSocket } from '../../src/embed/member-socket.js';
 import { nodeConfig } from '../../src/embed/node-options.js';
 import { temporaryDirectory } from '../../src/embed/temporary-directory.js';
 import { type MembershipChange, type NodeOptions, startNode } from '../../src/index.js';
-import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { ClusterService } from '../../src/rpc/generated/etcdserverpb.js';
 import { raftkv } from '../cli/raftkv.js';
@@ -66,24 +64,6 @@ test('the workers of a machine share one member, whose files outlast them', asyn
   assert.equal(await empty.coordinator().get('key'), undefined);
   const { revision } = empty.status();
   assert.ok(revision > formerRevision + 1 && revision < 10 ** 14, `revision ${revision}`);
-});
-
-test('a member greets its nodes with the option names of 0.2.0, which compares them', async () => {
-  const [dataDir, discover] = [folder(), await freeUrl()];
-  const options = { dataDir, cluster: { discover, voters: 1, allowBootstrap: true } };
-  await startApplications([options, options]);
-  const socket = (await connectPrivately(memberSocket(dataDir))) ?? assert.fail('no member');
-  atEnd(() => socket.destroy());
-  const hello = await new Promise<Notice>((resolve) => {
-    new MemberConnection(socket, new SystemClock(), resolve);
-  });
-  assert.ok(hello.kind === 'hello');
-  assert.deepEqual(hello.options.cluster, { discover, voters: 1, allowFounding: true });
-
-  const cluster = { ...options.cluster, allowBootstrap: false };
-  await assert.rejects(startNode({ dataDir, cluster, logger: silentLogger }), {
-    message: /other options: cluster\.allowBootstrap \(false here, true there\);/,
-  });
 });
 
 test('no member starts in a temporary directory that others can enter, also at a takeover', async () => {

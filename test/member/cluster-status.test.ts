@@ -1,10 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { AlarmType } from '../../src/kv/alarms.js';
 import { VERSION } from '../../src/lib/version.js';
+import { withCode } from '../../src/member/status/findings.js';
+import { judge } from '../../src/member/status/verdict.js';
 import type { PeerClient } from '../../src/raft/ports.js';
 import { PeerRequest, PeerResponse } from '../../src/rpc/generated/raftkv.raft.js';
 import { until } from '../until.js';
-import { memberHome } from './support.js';
+import { memberHome, put } from './support.js';
 
 test('describes members that respond, do not respond, and do not know the request', async (t) => {
   const other = await (await memberHome(t, [1n])).start();
@@ -35,4 +38,30 @@ test('describes members that respond, do not respond, and do not know the reques
     ],
   );
   assert.equal(described[1]?.status?.compactRevision, -1);
+});
+
+test('describes its own side of a divergence, although the other one has a later log', async (t) => {
+  const { member: other } = await (await memberHome(t, [2n])).start(undefined, { memberId: 2n });
+  await until('the other side leads', () => other.isLeader);
+  for (let count = 0; count < 10; count++) await put(other, 'key');
+  await other.maintenance.setAlarm({ action: 1, memberId: 2n, type: AlarmType.corrupt });
+  const peerClient: PeerClient = {
+    callPeer: (_peer, request) => other.peerHandler.callPeer(request),
+  };
+  const { member } = await (await memberHome(t, [1n])).start(undefined, {}, { peerClient });
+  await until('it leads', () => member.isLeader);
+  await member.membership.change({
+    kind: 'add',
+    id: 2n,
+    peerURLs: ['http://b:1'],
+    isLearner: true,
+  });
+  const members = await member.describeMembers();
+  assert.deepEqual(
+    members.filter(({ isLearner }) => !isLearner).map(({ id }) => id),
+    [1n],
+  );
+  const { state, findings } = judge(members);
+  assert.equal(state, 'degraded');
+  assert.ok(withCode(findings, 'SEVERAL_LEADERS'));
 });

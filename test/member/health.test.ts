@@ -91,6 +91,16 @@ test('the status names a member that answers and stores nothing', async () => {
   assert.equal((await get(leader, '/readyz')).status, 200);
 });
 
+test('a voter cannot stop while the majority needs it', async () => {
+  const { sim, hosts, hangDisk, get } = await idleCluster();
+  const [, hanging, other] = hosts;
+  assert.equal((await get(other, '/can-stop')).status, 200);
+  await sim.pass(electionTimeoutMs);
+  hangDisk(hanging, 10);
+  assert.equal((await get(other, '/can-stop')).status, 503);
+  assert.equal((await get(hanging, '/can-stop')).status, 200);
+});
+
 test('refuses a change by hand that would depend on a hanging disk', async () => {
   const { sim, hosts, hangDisk } = await idleCluster();
   const [leader, hanging, other] = hosts;

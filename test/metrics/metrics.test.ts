@@ -73,7 +73,7 @@ const initialMeters: MemberMeters = {
   commandVersion: 1,
   isLearner: false,
   automaticChanges: { add: 0, promote: 0, demote: 0, remove: 0 },
-  seesSecondCluster: false,
+  findings: [],
   failureTolerance: null,
   members: [],
   followers: [],

@@ -14,8 +14,8 @@ const DOWN_AFTER_MS = 10_000;
  */
 
 /**
- * What to do next: `remove` pods that are down, `evict` one that runs, or `wait` for a reason. An
- * empty object means that the update is complete.
+ * What to do next: `remove` pods that are down, `evict` one that runs if the cluster can spare it,
+ * or `wait` for a reason. An empty object means that the update is complete.
  *
  * @param {Pod[]} pods by their ordinal
  * @param {boolean} isShrinking further pods still hand their votes over

@@ -1,6 +1,6 @@
-// Replaces the pods of the StatefulSet after its template has changed. This process has the image,
-// the variables and the secrets of the new template, and first checks them. If they are wrong, it
-// exits, and no member stops. Its pod is ready when all members are up to date.
+// Replaces the pods of the StatefulSet after its template has changed. This process has the image
+// and the options of the new template, and first checks them. If they are wrong, it exits, and no
+// member stops. Its pod is ready when all members are up to date.
 import { spawnSync } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -49,7 +49,7 @@ async function providePeerSecret(set) {
     if (set.status.readyReplicas > 0) {
       fail(
         `${UPDATER_PEER_SECRET} has lost the key "secret", which the running members need; ` +
-          'put it back, or roll back: see docs/how-to/kubernetes.md, "Upgrade from 0.2.0"',
+          'put it back',
       );
     }
     // It fails if the secret has changed since it was read.
@@ -67,20 +67,35 @@ function checkConfiguration() {
   if (status !== 0) fail(error?.message ?? 'raftkv rejects the configuration');
 }
 
-/** Why a member is not ready, or the empty text. Kubernetes notices a failed node much later. */
-async function probe(address) {
-  if (!address) return 'has not started';
-  const url = `http://${isIPv6(address) ? `[${address}]` : address}:${METRICS_PORT}/readyz`;
+/** Resolves to the status and the text of a probe. The status is 0 if there is no answer. */
+async function probe(address, path) {
+  const url = `http://${isIPv6(address) ? `[${address}]` : address}:${METRICS_PORT}${path}`;
   try {
     const response = await fetch(url, { signal: AbortSignal.timeout(PROBE_TIMEOUT_MS) });
-    const reasons = (await response.text()).split('\n').filter((line) => /^(?!\[\+])./.test(line));
-    return response.ok ? '' : `is not ready: ${reasons.join(', ')}`;
+    return { status: response.status, text: (await response.text()).trim().replaceAll('\n', ', ') };
   } catch {
-    return `does not answer at ${url}`;
+    return { status: 0, text: `does not answer at ${url}` };
   }
 }
 
-/** Returns a `Pod` of plan.mjs, with its `uid` and `downSince`. */
+/** Why a member is not ready, or the empty text. Kubernetes notices a failed node much later. */
+async function askReadiness(address) {
+  if (!address) return 'has not started';
+  const { status, text } = await probe(address, '/readyz');
+  if (status === 0) return text;
+  return status === 200 ? '' : `is not ready: ${text}`;
+}
+
+/** Ready pods do not prove a majority, because the cluster can have voters without a pod. */
+async function canBeSpared({ name, podIP }) {
+  const { status, text } = await probe(podIP, '/can-stop');
+  // Members of 0.3.0 do not have this probe.
+  if (status === 200 || status === 404) return true;
+  log(`waiting: ${name} cannot be spared: ${text}`);
+  return false;
+}
+
+/** Returns a `Pod` of plan.mjs, with its `uid`, `podIP` and `downSince`. */
 async function observe(name, set) {
   const pod = await callApi('GET', `${OBJECTS}/pods/${name}`).catch((error) => {
     if (error.status !== 404) throw error;
@@ -92,13 +107,14 @@ async function observe(name, set) {
   const { uid, labels } = pod.metadata;
   const { conditions = [], podIP, phase } = pod.status;
   const isReady = conditions.some(({ type, status }) => type === 'Ready' && status === 'True');
-  const failure = await probe(podIP);
+  const failure = await askReadiness(podIP);
   const now = performance.now();
   const since = !isReady && failure !== '' ? (downSince.get(uid) ?? now) : undefined;
   const isTemporary = pod.spec.volumes.some(({ name, emptyDir }) => name === 'data' && emptyDir);
   return {
     name,
     uid,
+    podIP,
     isOutdated: labels['controller-revision-hash'] !== set.status.updateRevision,
     problem: failure || (isReady ? '' : 'is not ready for Kubernetes'),
     downSince: since,
@@ -115,6 +131,7 @@ async function update(set) {
   const { remove, evict, wait } = nextStep(pods, set.status.replicas > set.spec.replicas);
   if (wait) log(`waiting: ${wait}`);
   if (!remove && !evict) return !wait;
+  if (evict && !(await canBeSpared(evict))) return false;
   // The probes have taken time, in which the next upgrade may have begun.
   const { metadata, spec } = await callApi('GET', SET);
   if (metadata.generation !== set.metadata.generation) return false;

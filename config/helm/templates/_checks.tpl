@@ -1,6 +1,10 @@
 {{/* Rejects values with which the cluster would not start, or would lose its majority. */}}
 {{- define "raftkv.checkValues" -}}
-{{- $names := dict "allowFounding" "allowBootstrap" "replicaCount" "replicas" }}
+{{- $running := lookup "apps/v1" "StatefulSet" (include "raftkv.namespace" .) (include "raftkv.fullname" .) }}
+{{- if eq (dig "metadata" "labels" "helm.sh/chart" "" $running) "raftkv-0.2.0" }}
+  {{- fail "this release has the chart of 0.2.0; upgrade to the chart and the image of 0.3.0 first" }}
+{{- end }}
+{{- $names := dict "replicaCount" "replicas" }}
 {{- $names = merge $names (dict "persistence" "storage" "extraEnvVars" "extraEnv") }}
 {{- $names = merge $names (dict "extraArgs" "options" "pdb" "disruptionBudget") }}
 {{- range $other, $own := set $names "podDisruptionBudget" "disruptionBudget" }}

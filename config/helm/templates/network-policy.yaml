@@ -29,4 +29,26 @@ spec:
     {{- with $policy.extraIngress }}
     {{- toYaml . | nindent 4 }}
     {{- end }}
+{{- if .Values.updater.enabled }}
+---
+# Nobody but its node reaches the updater, and it reaches neither keys nor peers.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+{{ include "raftkv.metadata" (dict "root" . "suffix" "-updater") }}
+spec:
+  podSelector:
+    matchLabels: {{- include "raftkv.updaterSelector" . | nindent 6 }}
+  policyTypes: [Ingress, Egress]
+  egress:
+    - ports: [{ port: 2381 }]
+      to:
+        - podSelector:
+            matchLabels: {{- include "raftkv.selector" . | nindent 14 }}
+    - ports:
+        - { port: 53, protocol: UDP }
+        - { port: 53 }
+        {{- range $policy.updaterPorts }}
+        - { port: {{ . }} }
+        {{- end }}
+{{- end }}
 {{- end }}

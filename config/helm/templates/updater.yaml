@@ -3,6 +3,12 @@
 {{- $metadata := include "raftkv.metadata" (dict "root" . "suffix" "-updater") }}
 {{- $selector := include "raftkv.updaterSelector" . | fromYaml }}
 {{- $createsSecret := not .Values.peerSecret.existingSecret }}
+{{- /* Its check needs the certificates and the peer secret, but none of these secrets. */}}
+{{- $values := toJson .Values | fromJson }}
+{{- range list $values.auth $values.s3 $values.backups.encryption }}
+{{- $_ := set . "existingSecret" "" }}
+{{- end }}
+{{- $restricted := set (omit . "Values") "Values" $values }}
 apiVersion: apps/v1
 kind: Deployment
 {{ $metadata }}
@@ -35,14 +41,14 @@ spec:
             timeoutSeconds: 5
             failureThreshold: 1
           resources: {{- toYaml .Values.updater.resources | nindent 12 }}
-          {{- include "raftkv.container" . | nindent 10 }}
+          {{- include "raftkv.container" $restricted | nindent 10 }}
             - { name: UPDATER_NAMESPACE, value: {{ include "raftkv.namespace" . | quote }} }
             - { name: UPDATER_STATEFULSET, value: {{ quote $name }} }
             - { name: UPDATER_CHECKSUM, value: {{ include "raftkv.checksum" . | quote }} }
             {{- if $createsSecret }}
             - { name: UPDATER_PEER_SECRET, value: {{ $name }}-peer }
             {{- end }}
-      {{- include "raftkv.pod" . | nindent 6 }}
+      {{- include "raftkv.pod" $restricted | nindent 6 }}
         - { name: data, emptyDir: {} }
         - { name: backups, emptyDir: {} }
         {{- if $createsSecret }}

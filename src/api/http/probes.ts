@@ -4,7 +4,9 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { ALARM_NAMES } from '../../member/status/problems.js';
+import { findingText, withCode } from '../../member/status/findings.js';
+import { ALARM_NAMES } from '../../member/status/own-findings.js';
+import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { statusOf } from '../errors.js';
 
@@ -31,7 +33,7 @@ const LOCAL_READ = RangeRequest.decode(RangeRequest.encode({ key: 'health', seri
 
 /**
  * The probes by path: etcd's /health, and /livez and /readyz as in etcd 3.7, with a path for each
- * of their checks.
+ * of their checks. Only raftkv has /can-stop.
  */
 export function probes(
   member: MemberApi,
@@ -104,11 +106,23 @@ export function probes(
     const text = JSON.stringify({ health: reason === '' ? 'true' : 'false', reason });
     return reason === '' ? { status: 200, text } : { status: 503, text: `${text}\n` };
   };
+  // Callers share one round of requests, so that they cannot flood the peers.
+  let round: Promise<ProbeReply> | null = null;
   return new Map([
     ['/health', health],
+    ['/can-stop', () => (round ??= canStop(member).finally(() => (round = null)))],
     ...checklist('/livez', liveness),
     ...checklist('/readyz', readiness),
   ]);
+}
+
+/** Whether the cluster can spare this member now, as for a restart. */
+async function canStop(member: MemberApi): Promise<ProbeReply> {
+  const { serves, summary, findings } = judge(await member.describeMembers());
+  if (!serves) return { status: 503, text: `${summary.message}\n` };
+  const needed = withCode(findings, 'VOTERS_NEEDED');
+  if (!needed?.memberIds.includes(member.memberId)) return { status: 200, text: 'ok\n' };
+  return { status: 503, text: `${summary.message}; ${findingText(needed)}\n` };
 }
 
 /** Why a check fails, as /health says it. Empty if it succeeds. */

@@ -3,11 +3,8 @@ import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { voterCountProblem } from '../../lib/voters.js';
 import { hasVote, type MemberApi, promised } from '../../member/api.js';
-import {
-  hasLostMajority,
-  LOST_MAJORITY_REMEDY,
-  missingVoters,
-} from '../../member/membership/lost-majority.js';
+import { missingVoters } from '../../member/membership/lost-majority.js';
+import { judge } from '../../member/status/verdict.js';
 import { SetVoterCount } from '../../rpc/generated/raftkv.commands.js';
 import {
   ClusterStatusService,
@@ -34,10 +31,10 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
       unary(ClusterStatusService.Members, logger, async () => {
         const members = await member.describeMembers();
         const isSelfManaged = members.some(({ phase }) => phase !== '');
-        const remedy = hasLostMajority(members) ? LOST_MAJORITY_REMEDY : '';
         const wantedVoters = isSelfManaged ? member.voterCount : 0;
         const respondingMemberId = member.memberId;
-        return MembersResponse.encode({ respondingMemberId, members, remedy, wantedVoters });
+        const verdict = judge(members, wantedVoters);
+        return MembersResponse.encode({ respondingMemberId, members, wantedVoters, verdict });
       }),
       unary(ClusterStatusService.MissingVoters, logger, async () => {
         const hasLeader = member.status().leaderId !== null;

@@ -10,7 +10,7 @@ import {
 } from '../../lib/version.js';
 import type { MemberApi, RequestContext } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
-import { problemsOf } from '../../member/status/problems.js';
+import { etcdErrors } from '../../member/status/own-findings.js';
 import {
   type AlarmRequest,
   type DowngradeRequest,
@@ -95,7 +95,7 @@ async function moveLeader(member: MemberApi, target: bigint): Promise<void> {
 function encodeStatus(member: MemberApi): Buffer {
   const status = member.status();
   const { quotaBytes } = member.maintenance;
-  const errors = problemsOf(member.maintenance);
+  const errors = etcdErrors(member.maintenance);
   return StatusResponse.encode({
     version: ETCD_VERSION,
     dbSize: status.dbSizeBytes,

@@ -7,6 +7,8 @@ import { initialClusterText } from '../../config/initial-cluster.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { voterCountProblem } from '../../lib/voters.js';
+import { counted, shownName } from '../../member/status/checks.js';
+import { notStoring } from '../../member/status/verdict.js';
 import {
   type AlarmMember,
   AlarmRequest_AlarmAction as AlarmAction,
@@ -22,7 +24,7 @@ import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
-import { counted, missingVoters, notStoring, shownName } from '../cluster-view.js';
+import { missingVoters } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { request, withClient, withEndpoint, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, explainEndpoint } from '../failure.js';
@@ -58,7 +60,7 @@ export function joiningSettings(
 ): Record<string, string> {
   const named = members.map((other) => ({
     ...other,
-    name: other.ID === ID ? name : shownName(other),
+    name: other.ID === ID ? name : shownName({ id: other.ID, name: other.name }),
   }));
   return {
     RAFTKV_NAME: name,

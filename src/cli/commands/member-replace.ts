@@ -2,8 +2,9 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { hasReason } from '../../client/errors.js';
 import { hasSameUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
-import { ClusterService, type Member } from '../../rpc/generated/etcdserverpb.js';
-import { askEndpoints, type MemberView, shownName, verdict, viewCluster } from '../cluster-view.js';
+import { shownName } from '../../member/status/checks.js';
+import { ClusterService } from '../../rpc/generated/etcdserverpb.js';
+import { askEndpoints, type ClusterReport, type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withClient } from '../connect.js';
 import { commandError, ExitCode, explain, Failure } from '../failure.js';
@@ -29,7 +30,7 @@ export interface Plan {
   /** The remaining steps. */
   readonly steps: readonly Step[];
   /** The new member. Undefined before it has been added. */
-  readonly joined: Member | undefined;
+  readonly joined: MemberView | undefined;
 }
 
 /**
@@ -46,16 +47,14 @@ export function planReplacement(
     throw commandError(`${why}. Nothing was changed`);
   };
   const urls = peerURLs.toSorted().join();
-  const failed = views.find(({ member }) => member.ID === failedId);
-  const joined = views.find(
-    (view) => view !== failed && hasSameUrls(view.member.peerURLs, peerURLs),
-  );
+  const failed = views.find(({ id }) => id === failedId);
+  const joined = views.find((view) => view !== failed && hasSameUrls(view.peerUrls, peerURLs));
   const others = views.filter((view) => view !== failed && view !== joined);
-  const stopped = others.filter(({ member, status }) => status === null && member.name !== '');
-  if (failed?.status) {
-    reject(`member ${shownName(failed.member)} is running; stop it first`);
+  const stopped = others.filter((member) => !member.isRunning && member.name !== '');
+  if (failed?.isRunning) {
+    reject(`member ${shownName(failed)} is running; stop it first`);
   }
-  if (others.every(({ member }) => member.isLearner)) {
+  if (others.every((member) => member.isLearner)) {
     reject(
       `member ${formatId(failedId)} is the only voting member; ` +
         `create a new cluster with \`raftkv snapshot restore\``,
@@ -63,30 +62,28 @@ export function planReplacement(
   }
   // The failed member may have been removed already. Or the ID is wrong, which is likely when
   // another member is down.
-  if (failed === undefined && !joined?.member.isLearner && stopped.length > 0) {
+  if (failed === undefined && !joined?.isLearner && stopped.length > 0) {
     reject(
       `no member has the ID ${formatId(failedId)}, but ` +
-        `${stopped.map(({ member }) => `${member.name} (${formatId(member.ID)})`).join()} ` +
+        `${stopped.map((member) => `${member.name} (${formatId(member.id)})`).join()} ` +
         'does not answer',
     );
   }
   const taken = others.find(
-    ({ member }) => member.name === name || member.peerURLs.some((url) => peerURLs.includes(url)),
+    (member) => member.name === name || member.peerUrls.some((url) => peerURLs.includes(url)),
   );
   if (taken !== undefined) {
-    reject(
-      `member ${shownName(taken.member)} already has the name ${name} or one of the URLs ${urls}`,
-    );
+    reject(`member ${shownName(taken)} already has the name ${name} or one of the URLs ${urls}`);
   }
-  if (joined?.member.name && joined.member.name !== name) {
-    reject(`the member at ${urls} has the name ${joined.member.name}`);
+  if (joined?.name && joined.name !== name) {
+    reject(`the member at ${urls} has the name ${joined.name}`);
   }
   const steps: Step[] = [];
   if (failed) steps.push('remove');
   if (!joined) steps.push('add');
-  if (!joined?.member.name) steps.push('start');
-  if (!joined || joined.member.isLearner) steps.push('promote');
-  return { steps, joined: joined?.member };
+  if (!joined?.name) steps.push('start');
+  if (!joined || joined.isLearner) steps.push('promote');
+  return { steps, joined };
 }
 
 /**
@@ -100,21 +97,21 @@ export function findFailed(
   peerURLs: readonly string[],
 ): bigint {
   const added = views.find(
-    ({ member }) => member.isLearner && member.peerURLs.some((url) => peerURLs.includes(url)),
+    (member) => member.isLearner && member.peerUrls.some((url) => peerURLs.includes(url)),
   );
-  const members = views.map(({ member }) => member);
-  const candidates = members.filter((member) => !(added?.status && member === added.member));
+  const members = views.map(({ id: ID, name, peerUrls }) => ({ ID, name, peerURLs: peerUrls }));
+  const candidates = members.filter(({ ID }) => !(added?.isRunning && ID === added.id));
   const id = findMemberId(candidates, text);
   if (id === null && added === undefined) throw unknownMember(members, text);
   return id ?? 0n;
 }
 
-/** The members, after the one that answers has applied all committed changes. */
-async function currentViews(globals: Globals): Promise<readonly MemberView[]> {
+/** The cluster, after the member that answers has applied all committed changes. */
+async function currentReport(globals: Globals): Promise<ClusterReport> {
   await withClient(globals, (client) =>
     client.call(ClusterService.MemberList, { linearizable: true }),
   );
-  return (await viewCluster(globals)).views;
+  return viewCluster(globals);
 }
 
 /** Leaves out the endpoints that do not answer. Otherwise each step would wait for them. */
@@ -144,7 +141,7 @@ export const replaceMember = defineCommand({
     const peerURLs = call.flags['peer-urls'];
     const deadline = performance.now() + call.flags.wait;
     const globals = await withAnswering(call.globals);
-    const views = await currentViews(globals);
+    const { members: views } = await currentReport(globals);
     const failedId = findFailed(views, failed, peerURLs);
     const plan = planReplacement(views, { failedId, name, peerURLs });
     const tell = async (
@@ -191,7 +188,7 @@ export const replaceMember = defineCommand({
         const request = { peerURLs, isLearner: true };
         const add = () =>
           client.call(ClusterService.MemberAdd, request).then(({ member }) => member);
-        const { ID } = plan.joined ?? (await until('the new member was not added', add));
+        const ID = plan.joined?.id ?? (await until('the new member was not added', add)).ID;
         const find = async () => {
           // The member that answers may not have applied the addition yet.
           const { members } = await client.call(ClusterService.MemberList, { linearizable: true });
@@ -217,7 +214,7 @@ export const replaceMember = defineCommand({
           await tell('promoted', ID, 'has caught up and is a voting member now');
         }
         await tell('done', ID, `has replaced ${failed}`, {
-          verdict: verdict(await currentViews(globals)).line,
+          verdict: (await currentReport(globals)).verdict.summary.message,
         });
       });
     } catch (thrown) {

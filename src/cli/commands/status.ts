@@ -1,43 +1,28 @@
 import { formatId } from '../../lib/ids.js';
-import { backupFindings, discoveryProblems } from '../backup-checks.js';
-import {
-  alarmsOf,
-  furthestIndex,
-  type MemberView,
-  notableZones,
-  shownName,
-  STALLED_ADVICE,
-  troublesOf,
-  type Verdict,
-  verdict,
-  versionOf,
-  viewCluster,
-  voterOptionsOf,
-  zoneLine,
-} from '../cluster-view.js';
+import { shownName } from '../../member/status/checks.js';
+import { findingText } from '../../member/status/findings.js';
+import { EtcdError } from '../../rpc/status.js';
+import { type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
 import { alignedText, humanBytes, jsonLine } from '../print.js';
 import { writeOut } from '../stdio.js';
 
-const EXIT_CODES: Readonly<Record<Verdict['state'], ExitCode>> = {
-  healthy: ExitCode.ok,
-  degraded: ExitCode.degraded,
-  alarm: ExitCode.unhealthy,
-  stalled: ExitCode.unhealthy,
-  leaderless: ExitCode.unhealthy,
+/** By the severity of the summary. A critical one makes the cluster unhealthy. */
+const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
+  ok: ExitCode.ok,
+  error: ExitCode.degraded,
 };
 
 type Row = ReturnType<typeof rowOf>;
 
 /** @param furthest the highest applied index of all members */
 function rowOf(view: MemberView, furthest: number) {
-  const { member, endpoint, status, error, phase, voteChange, isUnhealthy, zone } = view;
-  const { ID, isLearner } = member;
-  const role = status?.leader === ID ? 'leader' : isLearner ? 'learner' : 'follower';
+  const { id, endpoint, status, error, isLearner, phase, voteChange, isUnhealthy, zone } = view;
+  const role = status?.leaderId === id ? 'leader' : isLearner ? 'learner' : 'follower';
   return {
-    member: shownName(member),
-    id: formatId(ID),
+    member: shownName(view),
+    id: formatId(id),
     endpoint,
     error,
     isLearner,
@@ -47,16 +32,16 @@ function rowOf(view: MemberView, furthest: number) {
     zone,
     votersOption: view.votersOption,
     role: status ? role : 'unreachable',
-    term: status?.raftTerm ?? 0,
-    index: status?.raftAppliedIndex ?? 0,
-    lag: status ? furthest - status.raftAppliedIndex : 0,
-    dbSizeBytes: status?.dbSize ?? 0,
-    version: status ? versionOf(status) : '',
-    errors: status?.errors ?? [],
-    backups: view.backups,
-    isRestoring: Boolean(view.restoreId),
-    automaticRestore: view.automaticRestore,
-    discoveryGaps: view.discoveryGaps ?? [],
+    term: status?.term ?? 0,
+    index: status?.appliedIndex ?? 0,
+    lag: status ? furthest - status.appliedIndex : 0,
+    dbSizeBytes: status?.dbSizeBytes ?? 0,
+    version: status?.version ?? '',
+    errors: [...(status?.leaderId === 0n ? [EtcdError.noLeader] : []), ...(status?.errors ?? [])],
+    backups: status?.backups,
+    isRestoring: Boolean(status?.restoreId),
+    automaticRestore: status?.automaticRestore,
+    discoveryGaps: status?.discoveryGaps ?? [],
   };
 }
 
@@ -81,12 +66,11 @@ export const status = defineCommand({
     'the alarm RESTORED or DIVERGED, 5 when it cannot commit or has another alarm.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
-    const report = await viewCluster(globals);
-    const { views, remedy, wantedVoters } = report;
-    const whole = verdict(views);
-    const { state, hasMajority, tolerance, line, zones } = whole;
+    const { members: views, wantedVoters, verdict } = await viewCluster(globals);
+    const { serves, state, tolerance, zones, summary } = verdict;
+    const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
     const ifZoned = (cell: string) => (views.some(({ zone }) => zone !== '') ? [cell] : []);
-    const rows = views.map((view) => rowOf(view, furthestIndex(views)));
+    const rows = views.map((view) => rowOf(view, furthest));
     const cells = rows.map((row) => {
       const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
       const values =
@@ -115,29 +99,15 @@ export const status = defineCommand({
       'DB SIZE',
       'VERSION',
     ];
-    const leaderless = views.filter(({ status }) => status?.leader === 0n);
-    const backups = backupFindings(views);
-    const notes = [
-      line,
-      ...notableZones(whole).map(zoneLine),
-      ...leaderless.map(({ member }) => `${shownName(member)} has no leader`),
-      ...[
-        ...alarmsOf(views),
-        ...troublesOf(views),
-        ...voterOptionsOf(report),
-        ...backups,
-        ...discoveryProblems(views),
-      ].map(({ found, advice }) => (advice === '' ? found : `${found}; ${advice}`)),
-      ...(state === 'stalled' ? [STALLED_ADVICE] : []),
-      ...(hasMajority ? [] : [remedy]),
-    ];
-    const serves = state !== 'leaderless' && state !== 'stalled';
+    const findings = [summary, ...verdict.findings].map((one) => ({
+      ...one,
+      memberIds: one.memberIds.map(formatId),
+    }));
     await writeOut(
       globals.format === 'json'
-        ? jsonLine({ serves, members: rows, state, tolerance, wantedVoters, zones })
-        : [alignedText([head, ...cells]), ...notes.map((text) => `${text}\n`)],
+        ? jsonLine({ serves, members: rows, state, tolerance, wantedVoters, zones, findings })
+        : [alignedText([head, ...cells]), ...findings.map((one) => `${findingText(one)}\n`)],
     );
-    const isFailing = backups.some(({ level }) => level === 'error');
-    return EXIT_CODES[state] || (isFailing ? ExitCode.degraded : ExitCode.ok);
+    return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },
 });

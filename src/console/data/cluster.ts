@@ -1,6 +1,4 @@
 import { computed, signal } from '@preact/signals';
-import { describeRestore, summarizeBackups } from '../../lib/backup-summary.js';
-import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
 export interface Member {
@@ -11,21 +9,32 @@ export interface Member {
   readonly isLearner: boolean;
   /** Empty unless the cluster is self-managed. See `DescribedMember` in proto/status.proto. */
   readonly phase: string;
-  readonly voteChange: string;
   readonly isUnhealthy: boolean;
   readonly zone: string;
   /** Null: the member does not respond. */
   readonly status: ReturnType<typeof statusOf> | null;
 }
 
-export interface Alarm {
-  readonly memberId: string;
-  readonly type: string;
+/** See `Finding` in proto/status.proto. */
+export interface Finding {
+  readonly code: string;
+  readonly severity: string;
+  readonly subject: string;
+  readonly member_ids?: readonly string[];
+  readonly message: string;
+  readonly remedy?: string;
+}
+
+interface Verdict {
+  readonly serves?: boolean;
+  readonly summary: Finding;
+  readonly findings?: readonly Finding[];
 }
 
 export interface Cluster {
   readonly members: readonly Member[];
-  readonly alarms: readonly Alarm[];
+  /** Absent if the member no longer responds, or if a load balancer has chosen one of 0.3.0. */
+  readonly verdict?: Verdict | undefined;
   /** The member that serves this page. */
   readonly servingId: string;
 }
@@ -51,112 +60,30 @@ export const ownStatus = computed(
   () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
 );
 
-/** What the alarm RESTORED says, as the member that serves this page knows it. Empty: no alarm. */
-export const automaticRestore = computed(() => {
-  const serving = cluster.value?.members.find(({ id }) => id === cluster.value?.servingId);
-  return serving?.status?.automaticRestore ?? '';
-});
+export const findings = computed(() => cluster.value?.verdict?.findings ?? []);
 
-/** The alarms that do not stop writes. The list of all alarms omits them. */
-export const dataLossAlarms = computed((): Alarm[] => [
-  ...(automaticRestore.value ? [{ type: 'RESTORED', memberId: '0' }] : []),
-  ...(ownStatus.value?.divergedIds ?? []).map((memberId) => ({ type: 'DIVERGED', memberId })),
-]);
+/** Whether the cluster can commit. Otherwise it can change nothing. */
+export const serves = computed(() => cluster.value?.verdict?.serves === true);
 
-/** Null if no member has `--backup-dir`. */
-export const backups = computed(() =>
-  summarizeBackups(
-    (cluster.value?.members ?? []).flatMap(({ name, status }) =>
-      status?.backups ? { ...status.backups, name } : [],
-    ),
-  ),
-);
+/** The class for the color of a finding. */
+export function colorFor({ severity }: Finding): string {
+  return { ok: 'good', warning: 'warning', error: 'warning' }[severity] ?? 'bad';
+}
 
-const responds = ({ status }: Member) => status !== null;
-const isHealthy = (member: Member) => responds(member) && !member.isUnhealthy;
-const voterSets = computed(() => votersAmong(cluster.value?.members ?? []));
+/** The code in words, such as `No majority`. */
+export function titleFor({ code }: Finding): string {
+  return code.charAt(0) + code.slice(1).toLowerCase().replaceAll('_', ' ');
+}
 
-/** Whether a majority of the voters responds. Without one, the cluster can change nothing. */
-export const hasMajority = computed(() => toleranceOf(voterSets.value, responds) >= 0);
+const UNKNOWN: Finding = {
+  code: 'UNKNOWN',
+  severity: 'warning',
+  subject: 'cluster',
+  message: 'the member does not report the health of the cluster',
+  remedy: 'run `raftkv status`',
+};
 
-export type Health = 'good' | 'warning' | 'bad';
-
-/** Whether the cluster survives another failure, in words. */
-export const resilience = computed<{
-  readonly health: Health;
-  readonly title: string;
-  readonly text: string;
-} | null>(() => {
-  const known = cluster.value;
-  if (!known) return null;
-  const voters = known.members.filter(({ isLearner }) => !isLearner);
-  const responding = voters.filter(responds).length;
-  const lacking = -toleranceOf(voterSets.value, responds);
-  if (lacking > 0) {
-    return {
-      health: 'bad',
-      title: 'No majority',
-      text:
-        `${responding} of ${voters.length} members respond, ` +
-        `and ${responding + lacking} are needed. ` +
-        `Writes fail until ${lacking === 1 ? 'another member is' : `${lacking} more are`} back. ` +
-        'If their data are lost, see "When the majority is lost for good" in the runbooks.',
-    };
-  }
-  if (leader.value === null) {
-    return {
-      health: 'bad',
-      title: 'No leader',
-      text: 'The members are electing a leader. Writes wait until then.',
-    };
-  }
-  const spare = toleranceOf(voterSets.value, isHealthy);
-  if (spare < 0) {
-    return {
-      health: 'bad',
-      title: 'Cannot commit',
-      text:
-        'No majority of the voters stores entries, so writes fail. ' +
-        'See "A member does not store entries" in the runbooks.',
-    };
-  }
-  if (known.alarms.length > 0) {
-    return { health: 'bad', title: 'Alarm', text: 'The cluster rejects writes.' };
-  }
-  if (dataLossAlarms.value.length > 0) {
-    const title = automaticRestore.value ? 'Restored' : 'Diverged';
-    return { health: 'warning', title, text: 'The cluster works, but has lost data.' };
-  }
-  if (voters.length === 1) {
-    return {
-      health: 'good',
-      title: 'Working',
-      text:
-        'This cluster has one member. If its disk is lost, the data are lost: add two members, ' +
-        'or keep backups.',
-    };
-  }
-  const down = voters.length - voters.filter(isHealthy).length;
-  const fault = down === voters.length - responding ? 'respond' : 'store entries';
-  const missing =
-    down === 0
-      ? ''
-      : `${count(down, 'member')} of ${voters.length} ${down === 1 ? 'does' : 'do'} not ${fault}. `;
-  if (spare === 0) {
-    return {
-      health: 'warning',
-      title: down === 0 ? 'Working' : 'Degraded',
-      text: `${missing}If another member fails, writes stop.`,
-    };
-  }
-  return {
-    health: down === 0 ? 'good' : 'warning',
-    title: down === 0 ? 'Healthy' : 'Degraded',
-    text:
-      `${missing}The cluster survives the failure of ` +
-      `${spare === 1 ? 'one more member' : `${spare} more members`}.`,
-  };
-});
+export const summary = computed(() => cluster.value && (cluster.value.verdict?.summary ?? UNKNOWN));
 
 /** For example `3 voters, 1 learner`. */
 export function composition(members: readonly Member[]): string {
@@ -188,18 +115,12 @@ interface RawMember {
   readonly client_urls?: readonly string[];
   readonly is_learner?: boolean;
   readonly phase?: string;
-  readonly vote_change?: string;
   readonly is_unhealthy?: boolean;
   readonly zone?: string;
   readonly status?: RawStatus;
 }
 
-type RawStatus = Raw & {
-  readonly leader_changes?: readonly Raw[];
-  readonly backups?: Raw;
-  readonly automatic_restore?: Raw;
-  readonly diverged_ids?: readonly string[];
-};
+type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
 
 function statusOf(raw: RawStatus) {
   const numberIn = (field: string) => Number(raw[field] ?? 0);
@@ -217,23 +138,6 @@ function statusOf(raw: RawStatus) {
     uptimeSeconds: numberIn('uptime_seconds'),
     keys: numberIn('keys'),
     compactRevision: numberIn('compact_revision'),
-    secondClusterUrl: raw['second_cluster_url'] ?? '',
-    divergedIds: raw.diverged_ids ?? [],
-    automaticRestore:
-      raw.automatic_restore &&
-      describeRestore({
-        timeMs: Number(raw.automatic_restore['time_ms'] ?? 0),
-        backup: raw.automatic_restore['backup'] ?? '',
-        keys: Number(raw.automatic_restore['keys'] ?? 0),
-      }),
-    backups: raw.backups && {
-      ageSeconds: Number(raw.backups['age_seconds'] ?? 0),
-      error: raw.backups['error'] ?? '',
-      errorAgeSeconds: Number(raw.backups['error_age_seconds'] ?? 0),
-      isFailing: Boolean(raw.backups['is_failing']),
-      warning: raw.backups['warning'] ?? '',
-      isEncrypted: Boolean(raw.backups['is_encrypted']),
-    },
     leaderChanges: (raw.leader_changes ?? []).map(
       ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
         leaderId: leader_id,
@@ -251,7 +155,6 @@ function memberOf(raw: RawMember): Member {
     clientUrls: raw.client_urls ?? [],
     isLearner: raw.is_learner === true,
     phase: raw.phase ?? '',
-    voteChange: raw.vote_change ?? '',
     isUnhealthy: raw.is_unhealthy === true,
     zone: raw.zone ?? '',
     status: raw.status ? statusOf(raw.status) : null,
@@ -261,38 +164,30 @@ function memberOf(raw: RawMember): Member {
 export async function refreshCluster(): Promise<void> {
   const timeout = AbortSignal.timeout(TIMEOUT_MS);
   try {
-    const [described, alarms] = await Promise.all([
-      call<{ responding_member_id: string; members?: readonly RawMember[] }>(
-        'raftkv/members',
-        {},
-        timeout,
-      ),
-      call<{ alarms?: readonly { memberID?: string; alarm?: string }[] }>(
-        'maintenance/alarm',
-        { action: 'GET' },
-        timeout,
-      ),
-    ]);
+    const described = await call<{
+      responding_member_id: string;
+      members?: readonly RawMember[];
+      verdict?: Verdict;
+    }>('raftkv/members', {}, timeout);
     cluster.value = {
       servingId: described.responding_member_id,
       members: (described.members ?? []).map(memberOf).sort((a, b) => (a.name < b.name ? -1 : 1)),
-      alarms: (alarms.alarms ?? []).map(({ memberID = '0', alarm = 'NONE' }) => ({
-        memberId: memberID,
-        type: alarm,
-      })),
+      verdict: described.verdict,
     };
     clusterError.value = null;
   } catch (error) {
     clusterError.value = messageOf(timeout.aborted ? new UnreachableError() : error);
     // Nothing that this member says is current.
-    if (!(error instanceof ApiError)) {
-      cluster.value = cluster.value && { ...cluster.value, members: withoutServing(cluster.value) };
-    }
+    if (!(error instanceof ApiError))
+      cluster.value = cluster.value && withoutServing(cluster.value);
   }
 }
 
-function withoutServing({ members, servingId }: Cluster): readonly Member[] {
-  return members.map((member) => (member.id === servingId ? { ...member, status: null } : member));
+function withoutServing({ members, servingId }: Cluster): Cluster {
+  return {
+    servingId,
+    members: members.map((one) => (one.id === servingId ? { ...one, status: null } : one)),
+  };
 }
 
 /** Reads the state again and again while the page is visible. */

@@ -1,22 +1,21 @@
 import { useEffect, useState } from 'preact/hooks';
-import { absenceOf } from '../data/absence.js';
 import { call, stream } from '../data/api.js';
 import { toUint8Array } from '../data/bytes.js';
 import {
-  type Alarm,
-  automaticRestore,
-  backups,
   cluster,
+  colorFor,
   composition,
-  dataLossAlarms,
-  hasMajority,
+  type Finding,
+  findings,
   hexId,
   leader,
   type Member,
   nameOf,
   ownStatus,
   refreshCluster,
-  resilience,
+  serves,
+  summary,
+  titleFor,
 } from '../data/cluster.js';
 import { duration, number, size } from '../data/format.js';
 import { collectSamples, samples } from '../data/metrics.js';
@@ -28,7 +27,7 @@ import { Fact } from '../parts/fact.js';
 type Action =
   | { readonly kind: 'lead'; readonly member: Member }
   | { readonly kind: 'remove'; readonly member: Member }
-  | { readonly kind: 'disarm'; readonly alarm: Alarm }
+  | { readonly kind: 'disarm'; readonly alarm: Finding }
   | { readonly kind: 'backup' };
 
 export function OverviewPage() {
@@ -39,23 +38,22 @@ export function OverviewPage() {
     return () => stop.abort();
   }, []);
   const known = cluster.value;
-  const state = resilience.value;
+  const state = summary.value;
   if (!known || !state) return <p class="muted page">Loading …</p>;
   return (
     <div class="page">
-      <section class={`state ${state.health}`} aria-label="State of the cluster">
-        <h1>{state.title}</h1>
-        <p>{state.text}</p>
+      <section class={`state ${colorFor(state)}`} aria-label="State of the cluster">
+        <h1>{titleFor(state)}</h1>
+        <p>{state.message}</p>
+        {state.remedy && <p>{state.remedy}</p>}
       </section>
-      {[...known.alarms, ...dataLossAlarms.value].map((alarm) => (
-        <AlarmNotice
-          key={`${alarm.type} ${alarm.memberId}`}
-          alarm={alarm}
-          onDisarm={() => setAction({ kind: 'disarm', alarm })}
+      {findings.value.map((finding) => (
+        <Notice
+          key={finding.message}
+          finding={finding}
+          onDisarm={() => setAction({ kind: 'disarm', alarm: finding })}
         />
       ))}
-      <SecondClusterNotice />
-      <BackupNotice />
       <section aria-label="Members">
         <header class="toolbar">
           <h2>Members</h2>
@@ -76,59 +74,20 @@ export function OverviewPage() {
   );
 }
 
-function SecondClusterNotice() {
-  const url = leader.value?.status?.secondClusterUrl;
-  if (!url) return null;
-  return (
-    <section class="state bad" role="alert">
-      <h2>A second cluster</h2>
-      <p>Another cluster answers at {url}, and can grant the same locks. See the runbooks.</p>
-    </section>
-  );
-}
-
-function BackupNotice() {
-  if (backups.value === null) return null;
-  const { isFailing, text, warnings } = backups.value;
-  const health = isFailing ? 'bad' : warnings.length > 0 ? 'warning' : 'good';
-  return (
-    <section class={`state ${health}`} aria-label="Backups">
-      <h2>Backups</h2>
-      {[text, ...warnings].map((line) => (
-        <p key={line}>{line}</p>
-      ))}
-    </section>
-  );
-}
-
-const REMEDIES: Readonly<Record<string, string>> = {
-  NOSPACE:
-    'The store has reached its quota, the memory for keys is used up, or a disk is full. ' +
-    'Writes are rejected, deletions are possible. Delete keys or free disk space; ' +
-    'the alarm then ends by itself.',
-  CORRUPT:
-    'The data of this member differ from the others. Replace the member, then disarm the alarm.',
-  RESTORED: 'Check the keys and users, then disarm the alarm. It ends by itself after a day.',
-  DIVERGED:
-    'This member has acknowledged writes that the cluster has lost. ' +
-    'See "Logs that have diverged" in the runbooks.',
-};
-
-function AlarmNotice({
-  alarm,
-  onDisarm,
-}: {
-  readonly alarm: Alarm;
+interface NoticeProps {
+  readonly finding: Finding;
   readonly onDisarm: () => void;
-}) {
+}
+
+function Notice({ finding, onDisarm }: NoticeProps) {
+  const { severity, subject, message, remedy } = finding;
+  const isUrgent = severity === 'error' || severity === 'critical';
+  const canDisarm = subject === 'alarms' && !isReadOnly && serves.value;
   return (
-    <section class="state bad" role="alert">
-      <h2>
-        Alarm {alarm.type} {alarm.memberId !== '0' && `of ${nameOf(alarm.memberId)}`}
-      </h2>
-      {alarm.type === 'RESTORED' && <p>{automaticRestore.value}</p>}
-      <p>{hasMajority.value ? REMEDIES[alarm.type] : 'Restore the majority first.'}</p>
-      {!isReadOnly && hasMajority.value && <button onClick={onDisarm}>Disarm</button>}
+    <section class={`state ${colorFor(finding)}`} role={isUrgent ? 'alert' : undefined}>
+      <p>{message}</p>
+      {remedy && <p class="muted">{remedy}</p>}
+      {canDisarm && <button onClick={onDisarm}>Disarm</button>}
     </section>
   );
 }
@@ -156,8 +115,9 @@ function MemberCard({ member, onAction }: MemberCardProps) {
   const { status, phase } = member;
   const isLeader = member === leader.value;
   const lag = Math.max(0, (leader.value?.status?.commitIndex ?? 0) - (status?.appliedIndex ?? 0));
-  const absence = absenceOf(member, hasMajority.value);
-  const isDown = !status && !absence.isExpected;
+  const isDown =
+    !status &&
+    [summary.value, ...findings.value].some((one) => one?.member_ids?.includes(member.id));
   const isServing = member.id === cluster.value?.servingId;
   // Only the leader accepts a transfer of leadership.
   const isPageOfLeader = leader.value?.id === cluster.value?.servingId;
@@ -194,21 +154,14 @@ function MemberCard({ member, onAction }: MemberCardProps) {
           {status.freeDiskBytes >= 0 && <Fact name="Free disk">{size(status.freeDiskBytes)}</Fact>}
         </dl>
       ) : (
-        <p class="muted">
-          {absence.text}{' '}
-          {phase === '' && hasMajority.value && (
-            <>
-              If its data are lost, use <code>raftkv member replace</code>.
-            </>
-          )}
-        </p>
+        <p class="muted">It does not run, or this member cannot reach it.</p>
       )}
       <p class="muted address" title={`ID ${hexId(member.id)}`}>
         {member.clientUrls.map((url) => (
           <span key={url}>{isServing ? url : <a href={`${url}/console/`}>{url}</a>} </span>
         ))}
       </p>
-      {!isReadOnly && hasMajority.value && (
+      {!isReadOnly && serves.value && (
         <div class="toolbar">
           {status && !isLeader && !member.isLearner && isPageOfLeader && (
             <button onClick={() => onAction({ kind: 'lead', member })}>Make leader</button>
@@ -300,23 +253,26 @@ function ActionDialog({
     case 'disarm':
       return (
         <FormDialog
-          title={`Disarm ${action.alarm.type}`}
+          title={`Disarm ${action.alarm.code}`}
           onClose={onClose}
           action="Disarm"
 
-          onSubmit={send('maintenance/alarm', {
-            action: 'DEACTIVATE',
-            memberID: action.alarm.memberId,
-            alarm: action.alarm.type,
-          })}
+          onSubmit={() => disarm(action.alarm)}
         >
-          <p>{REMEDIES[action.alarm.type]} If the cause remains, the alarm is raised again.</p>
+          <p>If the cause remains, the alarm is raised again.</p>
           <Equivalent command="raftkv alarm disarm" />
         </FormDialog>
       );
     case 'backup':
       return <Backup onClose={onClose} />;
   }
+}
+
+async function disarm({ code, member_ids: ids = ['0'] }: Finding): Promise<void> {
+  for (const memberID of ids) {
+    await call('maintenance/alarm', { action: 'DEACTIVATE', memberID, alarm: code });
+  }
+  await refreshCluster();
 }
 
 function Backup({ onClose }: { readonly onClose: () => void }) {

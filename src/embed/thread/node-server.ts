@@ -24,7 +24,6 @@ import {
   STATE_INTERVAL_MS,
   TRANSFER_LEADERSHIP,
 } from '../protocol.js';
-import { transmittedOptions } from '../same-options.js';
 import { StateReader } from './member-state.js';
 import { Session } from './session.js';
 
@@ -63,7 +62,7 @@ export class NodeServer {
       },
     });
     this.#sessions.add(session);
-    const options = transmittedOptions(this.options);
+    const { options } = this;
     session.notify({ kind: 'hello', version: PROTOCOL_VERSION, options, pid: process.pid });
     this.#sendState([session]);
   }

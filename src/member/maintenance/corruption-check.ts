@@ -9,7 +9,7 @@ import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.
 import type { Propose } from '../api.js';
 import type { MemberContext } from '../context.js';
 import { InconsistentError } from '../errors.js';
-import { ALARM_NAMES } from '../status/problems.js';
+import { ALARM_NAMES } from '../status/own-findings.js';
 
 /** Delay before the next request to a peer that lags behind or is busy, in ms. */
 const RETRY_MS = 200;

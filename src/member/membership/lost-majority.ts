@@ -10,6 +10,7 @@ import type {
 } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
+import { remedyFor } from '../status/findings.js';
 
 /** Election timeouts without a leader until the first report, and between two reports. */
 const FIRST_REPORT_TIMEOUTS = 5;
@@ -19,9 +20,7 @@ const REPAIR_TIMEOUTS = 60;
 
 const RUNBOOK = 'docs/how-to/runbooks.md, "When the majority is lost for good"';
 
-export const LOST_MAJORITY_REMEDY =
-  'Start the missing voters, or repair the network. If their data are lost for good, run ' +
-  `\`raftkv repair\` at a remaining member. It can lose the latest writes: see ${RUNBOOK}.`;
+export const LOST_MAJORITY_REMEDY = `To recover, ${remedyFor('NO_MAJORITY')}.`;
 
 export const REPLACED_TEXT =
   'the cluster was repaired without this member, which can return only as a new one with an ' +

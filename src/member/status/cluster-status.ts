@@ -6,14 +6,16 @@ import type {
   BackupStatus,
   ClusterHealth,
   DescribedMember,
+  Finding,
   MemberStatus,
 } from '../../rpc/generated/raftkv.status.js';
 import type * as api from '../api.js';
 import type { MemberContext } from '../context.js';
 import { membersOf } from '../membership/reconfiguration.js';
 import type { DiskUsage } from '../space/disk-usage.js';
+import { checkReports } from './checks.js';
 import type { HealthCheck } from './health-check.js';
-import { problemsOf } from './problems.js';
+import { etcdErrors, ownFindings } from './own-findings.js';
 
 /** Estimated size of the records that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
@@ -71,12 +73,16 @@ export class StatusReporter {
     const { configuration } = consensus;
     const known = withUnknown(kv().members(), memberIdsOf(configuration));
     const statuses = await Promise.all(known.map(({ id }) => this.ask(id, heartbeatIntervalMs)));
-    // Of all that answer, only the member with the latest log is sure to get their votes.
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
-    const latest = answers.find((status) => status.voters.length > 0);
+    // The leader of this member comes first. After a divergence, the other side has one too.
+    const ownLeader = statuses[known.findIndex(({ id }) => id === consensus.leaderId)];
+    const leader = [ownLeader, ...answers].find((status) => status?.health);
+    const canCommit = (leader?.health?.tolerance ?? -1) >= 0;
+    // Otherwise only the member with the latest log is sure to get the votes of all that answer.
+    const latest = canCommit ? leader : answers.find((status) => status.voters.length > 0);
     const incoming = latest?.voters ?? configuration.voters;
     const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;
-    const unhealthyIds = answers.find(({ health }) => health)?.health?.unhealthyIds ?? [];
+    const unhealthyIds = leader?.health?.unhealthyIds ?? [];
     return withUnknown(known, [...incoming, ...outgoing]).map((member, place) => {
       const { id, name, peerURLs, clientURLs, zone = '', votersOption = 0 } = member;
       const [isIncoming, isOutgoing] = [incoming.includes(id), outgoing.includes(id)];
@@ -133,6 +139,15 @@ export class StatusReporter {
     return isChecking ? { ...status, health: await this.healthCheck.run(healthMaxAgeMs) } : status;
   }
 
+  /** What this member finds without asking others. */
+  findings(): Finding[] {
+    const { memberId: id, kv } = this.context;
+    const members = kv().members();
+    const name = members.find((member) => member.id === id)?.name ?? '';
+    const report = { id, name, status: this.describe(), isUnhealthy: false };
+    return checkReports({ members, reports: [report] });
+  }
+
   /** The status of this member with the details that the web console shows. */
   describe(): MemberStatus {
     const { clock, consensus, kv, quotaBytes = 0, maxMemoryBytes = 0 } = this.context;
@@ -149,7 +164,8 @@ export class StatusReporter {
       freeDiskBytes: Number.isFinite(freeBytes) ? freeBytes : -1,
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
-      errors: problemsOf(this.maintenance),
+      errors: etcdErrors(this.maintenance),
+      findings: ownFindings(this.maintenance, kv().members()),
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -90,7 +90,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     isLearner: membership.isLearner,
     /** Changes of the members that the cluster has made by itself. */
     automaticChanges: parts.changes.counts,
-    seesSecondCluster: parts.reporter.secondClusterUrl !== '',
+    findings: parts.reporter.findings(),
     /** Null unless this member leads. See `ClusterHealth` in proto/status.proto. */
     failureTolerance: clusterHealthOf(consensus)?.tolerance ?? null,
     /** All members, with this one. */

@@ -1,0 +1,239 @@
+/* The checks of a cluster. They have no clock and no network. */
+import { groupBy } from '../../lib/group-by.js';
+import { formatId } from '../../lib/ids.js';
+import type {
+  DescribedMember,
+  Finding,
+  MemberStatus,
+  Zone,
+} from '../../rpc/generated/raftkv.status.js';
+import { finding, type FindingCode } from './findings.js';
+
+/** A healthy member can be this many entries behind during a burst of writes. */
+const USUAL_LAG = 5_000;
+
+export interface Named {
+  readonly id: bigint;
+  readonly name: string;
+}
+
+/** A member that answers. */
+export interface Report extends Named {
+  readonly status: MemberStatus;
+  readonly isUnhealthy: boolean;
+}
+
+interface Reports {
+  readonly members: readonly Named[];
+  readonly reports: readonly Report[];
+}
+
+export interface Cluster extends Reports {
+  readonly members: readonly DescribedMember[];
+  /** See `MembersResponse` in proto/status.proto. */
+  readonly wantedVoters: number;
+  readonly hasMajority: boolean;
+  readonly tolerance: number;
+  readonly zones: readonly Zone[];
+  /** The voters without which the healthy ones are no majority. */
+  readonly needed: readonly Named[];
+}
+
+/** The findings that also hold if only some members were asked. The metrics ask only their own. */
+export function checkReports(cluster: Reports): Finding[] {
+  return [alarms, ownReports, backups].flatMap((check) => [...check(cluster)]);
+}
+
+export function checkCluster(cluster: Cluster): Finding[] {
+  const checks = [checkReports, eachMember, leaders, voters, zones, versions, discovery];
+  return checks.flatMap((check) => [...check(cluster)]);
+}
+
+/** The member that has applied the most knows the alarms best, unless it has another leader. */
+function bestInformed(reports: readonly Report[]): MemberStatus | undefined {
+  return reports.toSorted(
+    (a, b) =>
+      Number(a.isUnhealthy) - Number(b.isUnhealthy) ||
+      b.status.appliedIndex - a.status.appliedIndex ||
+      b.status.findings.length - a.status.findings.length,
+  )[0]?.status;
+}
+
+function* alarms({ members, reports }: Reports): Generator<Finding> {
+  const status = bestInformed(reports);
+  if (status === undefined) return;
+  yield* status.findings.filter(({ subject }) => subject === 'alarms');
+  yield* alarmFinding('DIVERGED', status.divergedIds, members);
+  if (status.automaticRestore) {
+    const { timeMs, backup, keys } = status.automaticRestore;
+    const time = new Date(timeMs).toISOString().replace(/\.\d+/, '');
+    yield finding(
+      'RESTORED',
+      `alarm RESTORED: at ${time} the cluster had no data and restored ${backup} ` +
+        `(keys: ${keys}); all changes after that backup are lost`,
+    );
+  }
+}
+
+/** @param ids of the members with the alarm. As in etcd, they need not exist, and may be 0 */
+export function alarmFinding(
+  code: FindingCode,
+  ids: readonly bigint[],
+  members: readonly Named[],
+): Finding[] {
+  if (ids.length === 0) return [];
+  const named = ids.map((id) => members.find((member) => member.id === id) ?? { id, name: '' });
+  const place = listNames(named.filter(({ id }) => id !== 0n));
+  return [finding(code, `alarm ${code}${place && ` at ${place}`}`, named)];
+}
+
+function* ownReports({ reports }: Reports): Generator<Finding> {
+  for (const member of reports) {
+    const { findings, errors, secondClusterUrl: url } = member.status;
+    if (url) yield finding('SECOND_CLUSTER', `alarm: a second cluster answers at ${url}`);
+    // Members of 0.3.0 and of etcd report only text.
+    const all =
+      findings.length > 0 ? findings : errors.map((text) => finding('MEMBER_ERROR', text));
+    for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
+      const memberIds = [member.id, ...own.memberIds];
+      yield { ...own, memberIds, message: `${shownName(member)}: ${own.message}` };
+    }
+  }
+}
+
+function* backups({ reports }: Reports): Generator<Finding> {
+  if (reports.some(({ status }) => status.restoreId !== 0n)) {
+    yield finding('RESTORING', 'a backup is being restored, and writes are refused');
+  }
+  const all = reports.flatMap(({ id, name, status }) =>
+    status.backups ? { id, name, ...status.backups } : [],
+  );
+  if (all.length === 0) return;
+  const ages = all.map(({ ageSeconds }) => ageSeconds).filter((age) => age >= 0);
+  const failing = all.filter(({ isFailing }) => isFailing);
+  const [latest] = (failing.length > 0 ? failing : all)
+    .filter(({ error }) => error !== '')
+    .sort((a, b) => a.errorAgeSeconds - b.errorAgeSeconds);
+  const facts =
+    (ages.length > 0 ? `last good backup ${ago(Math.min(...ages))}` : 'no good backup yet') +
+    (latest
+      ? `; last error ${ago(latest.errorAgeSeconds)} at ${latest.name}: ${latest.error}`
+      : '');
+  if (failing.length === 0) yield finding('BACKUPS_WORK', facts);
+  else yield finding('BACKUPS_FAIL', `backups fail at ${listNames(failing)}; ${facts}`, failing);
+  for (const [warning, group] of groupBy(all, ({ warning }) => warning)) {
+    if (warning === '') continue;
+    const risk = 'after a loss of all data, the cluster may not return from its last backup';
+    yield finding('BACKUPS_AMBIGUOUS', `${risk}; at ${listNames(group)}, ${warning}`, group);
+  }
+}
+
+/** Without a majority, no member can be replaced or removed, and the summary has the remedy. */
+function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Finding> {
+  if (!hasMajority) return;
+  const best = bestInformed(reports);
+  for (const member of members) {
+    // A restart would not help a member that has diverged. Its alarm has the remedy.
+    if (best?.divergedIds.includes(member.id)) continue;
+    const problem = memberProblem(member, best?.appliedIndex ?? 0);
+    if (problem) yield finding(problem[0], `${shownName(member)} ${problem[1]}`, [member]);
+  }
+}
+
+function memberProblem(
+  { status, isLearner, isUnhealthy, phase }: DescribedMember,
+  appliedIndex: number,
+): [FindingCode, string] | null {
+  const isSelfManaged = phase !== '';
+  if (status === undefined) {
+    if (!isLearner) return [isSelfManaged ? 'REPLICA_DOWN' : 'VOTER_DOWN', 'does not answer'];
+    // The learners of a self-managed cluster come and go with each deploy.
+    return isSelfManaged && phase !== 'running' ? null : ['LEARNER_DOWN', 'does not answer'];
+  }
+  if (status.leaderId === 0n) {
+    return [isLearner ? 'LEARNER_STALLED' : 'VOTER_CUT_OFF', 'has no leader'];
+  }
+  if (isUnhealthy) {
+    return [isLearner ? 'LEARNER_STALLED' : 'VOTER_STALLED', 'does not store entries in time'];
+  }
+  const lag = appliedIndex - status.appliedIndex;
+  if (lag > USUAL_LAG) return ['MEMBER_LAGS', `is ${lag} entries behind`];
+  return isLearner && !isSelfManaged ? ['LEARNER_WAITS', 'is a learner'] : null;
+}
+
+function* leaders({ reports }: Cluster): Generator<Finding> {
+  const leading = reports.filter(({ status }) => status.role === 'leader');
+  if (leading.length > 1) {
+    yield finding('SEVERAL_LEADERS', `several members lead: ${listNames(leading)}`, leading);
+  }
+}
+
+function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Generator<Finding> {
+  if (needed.length > 0) {
+    yield finding('VOTERS_NEEDED', `writes stop if one of ${listNames(needed)} stops`, needed);
+  }
+  const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
+  if (length % 2 === 0 && hasMajority) {
+    const message = `${length} voting members tolerate as many failures as ${length - 1}`;
+    yield finding('VOTERS_EVEN', message);
+  }
+  for (const [option, group] of groupBy(members, ({ votersOption }) => votersOption)) {
+    if (wantedVoters === 0 || option === 0 || option === wantedVoters) continue;
+    const setting = `the cluster is set to ${counted(wantedVoters, 'voter')}`;
+    const message = `${setting}, but --voters is ${option} at ${listNames(group)}`;
+    yield finding('VOTERS_OPTION', message, group);
+  }
+}
+
+/** Without `--zone`, hosts say no more than the summary if there is one, or each has one voter. */
+function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
+  const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);
+  if (tolerance < 0 || (!isShared && all.every(({ isHost }) => isHost))) return;
+  for (const { name, isHost, voters, learners, survivesLoss } of all) {
+    const members =
+      counted(voters, 'voter') + (learners ? `, ${counted(learners, 'learner')}` : '');
+    const place = `${isHost ? 'host' : 'zone'} ${name}: ${members}`;
+    if (survivesLoss) yield finding('ZONE_SPARE', `${place}; the cluster survives its loss`);
+    else yield finding('ZONE_NEEDED', `${place}; the cluster does not survive its loss`);
+  }
+}
+
+function* versions({ reports }: Cluster): Generator<Finding> {
+  const all = [...new Set(reports.map(({ status }) => status.version))].sort();
+  if (all.length > 1) {
+    yield finding('VERSIONS_DIFFER', `members have different versions: ${all.join(', ')}`);
+  }
+}
+
+/** Addresses in discovery that belong to nobody. While a member is down, one may be its own. */
+function* discovery({ members, reports }: Cluster): Generator<Finding> {
+  if (reports.length < members.length) return;
+  for (const gap of new Set(reports.flatMap(({ status }) => status.discoveryGaps))) {
+    const group = reports.filter(({ status }) => status.discoveryGaps.includes(gap));
+    const risk = 'after a loss of all data, the cluster would not return';
+    yield finding(
+      'DISCOVERY_GAP',
+      `${risk}, because of --join at ${listNames(group)}: ${gap}`,
+      group,
+    );
+  }
+}
+
+/** Its name, or its id before its first start. */
+export function shownName({ id, name }: Named): string {
+  return name || formatId(id);
+}
+
+function listNames(members: readonly Named[]): string {
+  return members.map(shownName).sort().join(', ');
+}
+
+export function counted(count: number, noun: string): string {
+  return `${count} ${noun}${count === 1 ? '' : 's'}`;
+}
+
+function ago(seconds: number): string {
+  const units = { d: 86_400, h: 3_600, min: 60 };
+  const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['s', 1];
+  return `${Math.floor(seconds / size)} ${unit} ago`;
+}

@@ -1,0 +1,105 @@
+/*
+ * Everything that can be found about the health of a cluster. To add a finding, add a row here, and
+ * a check to own-findings.ts if a member finds it alone, or to checks.ts if it compares members.
+ * The commands, the console and the metrics then show it.
+ */
+import type { Finding } from '../../rpc/generated/raftkv.status.js';
+
+/** See `Finding.severity` in proto/status.proto. */
+export type Severity = 'ok' | 'warning' | 'error' | 'critical';
+
+type Row = readonly [severity: Severity, subject: string, remedy: string];
+
+const runbook = (title: string) => `see docs/how-to/runbooks.md, "${title}"`;
+const SPACE = runbook('Writes fail for lack of space');
+const STORING = runbook('A member does not store entries');
+const DIVERGENCE = runbook('Logs that have diverged');
+
+const FINDINGS = {
+  // One of these is the summary of a verdict.
+  HEALTHY: ['ok', 'cluster', ''],
+  DEGRADED: ['error', 'cluster', ''],
+  REJECTS_WRITES: ['critical', 'cluster', ''],
+  STALLED: ['critical', 'cluster', STORING],
+  NO_LEADER: ['critical', 'cluster', 'wait for the election'],
+  NO_MAJORITY: [
+    'critical',
+    'cluster',
+    'start the missing voters, or repair the network. If their data are lost, run ' +
+      '`raftkv repair` at a remaining member. It can lose the latest writes: ' +
+      runbook('When the majority is lost for good'),
+  ],
+
+  // The code of an alarm is its name.
+  NOSPACE: ['critical', 'alarms', `delete keys and compact, or free disk space; ${SPACE}`],
+  CORRUPT: ['critical', 'alarms', runbook('Members that differ')],
+  RESTORED: ['error', 'alarms', 'check the keys and users, then run `raftkv alarm disarm`'],
+  DIVERGED: [
+    'error',
+    'alarms',
+    `that member has acknowledged writes that the cluster has lost; ${DIVERGENCE}`,
+  ],
+
+  SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
+  SEVERAL_LEADERS: ['error', 'cluster', `if this lasts, ${DIVERGENCE}`],
+  VERSIONS_DIFFER: ['warning', 'versions', 'upgrade all, one by one'],
+  DISCOVERY_GAP: ['warning', 'discovery', 'see docs/how-to/self-managed.md, "Replace a machine"'],
+
+  DISK_LOW: ['error', 'member', 'free disk space before the member stops'],
+  MEMORY_LOW: ['error', 'member', SPACE],
+  MEMBER_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
+  VOTER_DOWN: ['error', 'member', 'restart it, or replace it with `raftkv member replace`'],
+  REPLICA_DOWN: ['error', 'member', 'restart it, or start another replica, which gets its vote'],
+  VOTER_CUT_OFF: ['error', 'member', 'check its log and its connections to its peers'],
+  VOTER_STALLED: ['error', 'member', STORING],
+  LEARNER_DOWN: ['warning', 'member', 'restart or remove it; a self-managed cluster removes it'],
+  LEARNER_STALLED: ['warning', 'member', STORING],
+  LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
+  MEMBER_LAGS: ['warning', 'member', 'check its disk and its network'],
+
+  VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],
+  VOTERS_OPTION: [
+    'warning',
+    'voters',
+    'correct the option, or the cluster with `raftkv member set-voters`',
+  ],
+  VOTERS_NEEDED: [
+    'warning',
+    'voters',
+    'bring back the other voters first. After a scale-down, lower their number with ' +
+      '`raftkv member set-voters`',
+  ],
+
+  ZONE_SPARE: ['ok', 'zones', ''],
+  ZONE_NEEDED: ['warning', 'zones', 'it needs healthy voters in at least three zones'],
+
+  BACKUPS_WORK: ['ok', 'backups', ''],
+  BACKUPS_FAIL: ['error', 'backups', runbook('Backups fail')],
+  BACKUPS_AMBIGUOUS: ['warning', 'backups', ''],
+  RESTORING: ['error', 'backups', 'if its command hangs, run `raftkv snapshot cancel-restore`'],
+} as const satisfies Record<string, Row>;
+
+export type FindingCode = keyof typeof FINDINGS;
+
+/** @param members those that it is about */
+export function finding(
+  code: FindingCode,
+  message: string,
+  members: readonly { readonly id: bigint }[] = [],
+): Finding {
+  const [severity, subject, remedy] = FINDINGS[code];
+  return { code, severity, subject, memberIds: members.map(({ id }) => id), message, remedy };
+}
+
+export function remedyFor(code: FindingCode): string {
+  return finding(code, '').remedy;
+}
+
+export function withCode(findings: readonly Finding[], code: FindingCode): Finding | undefined {
+  return findings.find((one) => one.code === code);
+}
+
+/** The message and the remedy in one line. */
+export function findingText({ message, remedy }: Pick<Finding, 'message' | 'remedy'>): string {
+  return remedy === '' ? message : `${message}; ${remedy}`;
+}

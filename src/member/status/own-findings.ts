@@ -1,0 +1,48 @@
+/* What a member finds without asking others. It sends the result with its status. */
+import { AlarmType } from '../../kv/alarms.js';
+import type { Finding } from '../../rpc/generated/raftkv.status.js';
+import type { MaintenanceApi } from '../api.js';
+import { alarmFinding, type Named } from './checks.js';
+import { finding } from './findings.js';
+
+/** The memory is a problem above this part of the maximum. */
+const LOW_MEMORY_PART = 0.9;
+
+export const ALARM_NAMES = {
+  [AlarmType.none]: 'NONE',
+  [AlarmType.noSpace]: 'NOSPACE',
+  [AlarmType.corrupt]: 'CORRUPT',
+  [AlarmType.restored]: 'RESTORED',
+  [AlarmType.diverged]: 'DIVERGED',
+} as const satisfies Record<AlarmType, string>;
+
+type Maintenance = Pick<MaintenanceApi, 'alarms' | 'disk' | 'memory'>;
+
+export function ownFindings(maintenance: Maintenance, members: readonly Named[]): Finding[] {
+  const alarms = [AlarmType.noSpace, AlarmType.corrupt].flatMap((type) => {
+    const ids = maintenance.alarms(type).map(({ memberId }) => memberId);
+    return alarmFinding(ALARM_NAMES[type], ids, members);
+  });
+  return [...alarms, ...checkSpace(maintenance)];
+}
+
+/** `StatusResponse.errors`. Tools of etcd call a member with such an error unhealthy. */
+export function etcdErrors(maintenance: Maintenance): string[] {
+  // The text format of protobuf, as etcd has it.
+  const alarms = maintenance.alarms().map(({ memberId, type }) => {
+    return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${ALARM_NAMES[type]}`;
+  });
+  return [...alarms, ...Array.from(checkSpace(maintenance), ({ message }) => message)];
+}
+
+function* checkSpace({ disk, memory }: Maintenance): Generator<Finding> {
+  if (disk.isLow) yield finding('DISK_LOW', `disk almost full, ${mib(disk.freeBytes)} MiB free`);
+  if (memory.usedBytes >= LOW_MEMORY_PART * memory.maxBytes) {
+    const used = `${mib(memory.usedBytes)} of ${mib(memory.maxBytes)} MiB`;
+    yield finding('MEMORY_LOW', `memory almost full, keys and leases need ${used}`);
+  }
+}
+
+function mib(bytes: number): number {
+  return Math.floor(bytes / 2 ** 20);
+}

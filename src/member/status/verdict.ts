@@ -1,0 +1,116 @@
+/* The one place that says how healthy a cluster is. Everything else shows it, or acts on it. */
+import { groupBy } from '../../lib/group-by.js';
+import { failureDomainOf, majorityOf, toleranceOf, votersAmong } from '../../lib/voters.js';
+import type {
+  DescribedMember,
+  Finding,
+  Verdict as Message,
+  Zone,
+} from '../../rpc/generated/raftkv.status.js';
+import { checkCluster, counted, shownName } from './checks.js';
+import { finding, type Severity } from './findings.js';
+
+export type Verdict = Message & { readonly summary: Finding };
+
+/** For each summary: `Verdict.state`, and the words for it. */
+const STATES = {
+  HEALTHY: ['healthy', 'healthy'],
+  DEGRADED: ['degraded', 'degraded'],
+  REJECTS_WRITES: ['alarm', 'rejects writes'],
+  STALLED: ['stalled', 'cannot commit'],
+  NO_LEADER: ['leaderless', 'without a leader'],
+  NO_MAJORITY: ['leaderless', 'without a leader'],
+} as const;
+
+const answers = ({ status }: DescribedMember) => status !== undefined;
+const isLed = ({ status }: DescribedMember) => status !== undefined && status.leaderId !== 0n;
+
+/** @param wantedVoters see `MembersResponse` in proto/status.proto */
+export function judge(members: readonly DescribedMember[], wantedVoters = 0): Verdict {
+  const sets = votersAmong(members);
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  // Beside a majority with a leader, a member without one is cut off, or of another timeline.
+  const isPresent = toleranceOf(sets, isLed) >= 0 ? isLed : answers;
+  const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
+  const survivesLoss = (lost: readonly DescribedMember[]) =>
+    toleranceOf(sets, (voter) => isHealthy(voter) && !lost.includes(voter)) >= 0;
+  const hasMajority = toleranceOf(sets, isPresent) >= 0;
+  const tolerance = toleranceOf(sets, isHealthy);
+  const serves = tolerance >= 0 && voters.some(isLed);
+  const isJoint = voters.some(({ voteChange }) => voteChange !== '');
+  // One or two voters never survive a loss. Waiting does not help them.
+  const isComplete = voters.every(isHealthy) && !isJoint;
+  const zones = describeZones(members, survivesLoss);
+  const findings = checkCluster({
+    members,
+    reports: members.flatMap(({ status, ...member }) => (status ? { ...member, status } : [])),
+    wantedVoters,
+    hasMajority,
+    tolerance,
+    zones,
+    needed: serves && !isComplete ? voters.filter((voter) => !survivesLoss([voter])) : [],
+  });
+
+  const has = (severity: Severity) => findings.some((one) => one.severity === severity);
+  let code: keyof typeof STATES = 'HEALTHY';
+  if (!hasMajority) code = 'NO_MAJORITY';
+  else if (!voters.some(isLed)) code = 'NO_LEADER';
+  else if (!serves) code = 'STALLED';
+  else if (has('critical')) code = 'REJECTS_WRITES';
+  else if (has('error')) code = 'DEGRADED';
+  const [state, words] = STATES[code];
+
+  const learners = members.length - voters.length;
+  const failures = tolerance === 0 ? 'no more failures' : counted(tolerance, 'failure');
+  const [incoming, outgoing] = sets.map((set) => {
+    const { length } = set;
+    return `${set.filter(isHealthy).length} of ${length} members, quorum ${majorityOf(length)}`;
+  });
+  const facts = [
+    isJoint ? `old voters ${outgoing}, new voters ${incoming}` : incoming,
+    ...(learners === 0 ? [] : [counted(learners, 'learner')]),
+    ...(serves ? [`tolerates ${failures}`] : []),
+  ];
+  const missing = voters.filter((voter) => !answers(voter));
+  const stalled = voters.filter((voter) => isLed(voter) && voter.isUnhealthy);
+  const message = [
+    `cluster ${words}: ${facts.join(', ')}`,
+    ...(missing.length === 0 ? [] : [notAnswering(missing.map(shownName))]),
+    ...(stalled.length === 0 ? [] : [notStoring(stalled.map(shownName))]),
+  ].join('; ');
+  const summary = finding(code, message, [...missing, ...stalled]);
+  return { state, serves, tolerance, zones, summary, findings };
+}
+
+function describeZones(
+  members: readonly DescribedMember[],
+  survivesLoss: (lost: readonly DescribedMember[]) => boolean,
+): Zone[] {
+  const groups = groupBy(members, ({ zone, peerUrls }) =>
+    failureDomainOf({ zone, peerURLs: peerUrls }),
+  );
+  const zones = [...groups].map(([name, group]): Zone => {
+    const learners = group.filter(({ isLearner }) => isLearner).length;
+    return {
+      name,
+      isHost: group.every(({ zone }) => zone === ''),
+      voters: group.length - learners,
+      learners,
+      survivesLoss: survivesLoss(group),
+    };
+  });
+  return zones.sort((a, b) => (a.name < b.name ? -1 : 1));
+}
+
+/** `n2, n3 do not answer` */
+export function notAnswering(names: readonly string[]): string {
+  return `${doNot(names)} answer`;
+}
+
+export function notStoring(names: readonly string[]): string {
+  return `${doNot(names)} store entries in time`;
+}
+
+function doNot(names: readonly string[]): string {
+  return `${names.toSorted().join(', ')} ${names.length === 1 ? 'does' : 'do'} not`;
+}
