@@ -15,6 +15,7 @@ import {
   TEST_TIMEOUT_MS,
 } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
+import { SmallDisk } from '../cluster/small-disk.js';
 import { until } from '../until.js';
 import { AWKWARD_VALUES } from './awkward-values.js';
 import { skip, startBrowser, violations } from './browser.js';
@@ -315,6 +316,29 @@ test('reports an automatic restore until the alarm is disarmed', options, async 
   await page.getByRole('dialog').getByRole('button', { name: 'Disarm' }).click();
   await alarm.waitFor({ state: 'detached' });
   await page.getByRole('status').getByText('Healthy').waitFor();
+});
+
+test('agrees with status and the metrics that a full disk degrades it', options, async (t) => {
+  const small = await Cluster.prepare({ program: 'raftkv', members: 3, electionTimeoutMs });
+  const [full, asked] = small.members as readonly [MemberProcess, MemberProcess];
+  const disk = SmallDisk.mount(full.dataDir);
+  t.after(async () => {
+    disk?.unmount();
+    await small.destroy();
+  });
+  if (disk === null) return t.skip('may not mount a file system');
+  for (const member of small.members) member.start();
+  await small.ready();
+  disk.fillUp(100 * 2 ** 20);
+  const status = () => raftkv(['status', `--endpoints=127.0.0.1:${asked.clientPort}`]);
+  await until('status reports it', async () =>
+    /degraded.*disk almost/s.test((await status()).stdout),
+  );
+  await page.goto(urlOf(asked, ''));
+  await page.getByRole('heading', { name: 'Members' }).waitFor();
+  assert.match(await page.locator('main').innerText(), /^Degraded.*m1: disk almost full/s);
+  const metrics = await fetch(`http://127.0.0.1:${full.clientPort}/metrics`);
+  assert.match(await metrics.text(), /^raftkv_finding{code="DISK_LOW",severity="error"} 1$/m);
 });
 
 test('shows a member that has diverged until the alarm is disarmed', options, async () => {

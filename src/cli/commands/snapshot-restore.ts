@@ -242,7 +242,7 @@ async function savePresentState(id: bigint, options: RunningRestore, signal: Abo
 }
 
 function reasonOf(thrown: unknown, globals: Globals): string {
-  if (thrown instanceof ClientError && /not capable|unknown service/.test(thrown.message)) {
+  if (thrown instanceof ClientError && thrown.message.includes('not capable')) {
     return 'a member has never started, or last ran 0.2.0; start or remove it';
   }
   return (explain(thrown, globals) ?? asError(thrown)).message;

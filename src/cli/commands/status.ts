@@ -62,8 +62,7 @@ export const status = defineCommand({
     'Shows the members of the cluster, how many failures it tolerates, ' +
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
     'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded, its backups fail, one is being restored or it has ' +
-    'the alarm RESTORED or DIVERGED, 5 when it cannot commit or has another alarm.',
+    'Exit code 6 when the cluster is degraded, 5 when it cannot commit or rejects writes.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const { members: views, wantedVoters, verdict } = await viewCluster(globals);

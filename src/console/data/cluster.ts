@@ -1,19 +1,8 @@
 import { computed, signal } from '@preact/signals';
 import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
 
-export interface Member {
-  /** Decimal, as the JSON API has it. */
-  readonly id: string;
-  readonly name: string;
-  readonly clientUrls: readonly string[];
-  readonly isLearner: boolean;
-  /** Empty unless the cluster is self-managed. See `DescribedMember` in proto/status.proto. */
-  readonly phase: string;
-  readonly isUnhealthy: boolean;
-  readonly zone: string;
-  /** Null: the member does not respond. */
-  readonly status: ReturnType<typeof statusOf> | null;
-}
+/** See `DescribedMember` in proto/status.proto. */
+export type Member = Readonly<ReturnType<typeof memberOf>>;
 
 /** See `Finding` in proto/status.proto. */
 export interface Finding {
@@ -48,16 +37,14 @@ const REFRESH_MS = 2_000;
 /** A member that needs longer than this counts as unreachable. */
 const TIMEOUT_MS = 8_000;
 
-export const leader = computed(() => {
-  const members = cluster.value?.members ?? [];
-  const leads = members.filter(({ status }) => status?.role === 'leader');
-  // After a partition, the previous leader may not know yet that it was replaced.
-  return leads.sort((a, b) => (b.status?.term ?? 0) - (a.status?.term ?? 0))[0] ?? null;
-});
-
 /** The status of the member that serves this page. */
 export const ownStatus = computed(
   () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
+);
+
+/** The leader of the member that serves this page. */
+export const leader = computed(
+  () => cluster.value?.members.find(({ id }) => id === ownStatus.value?.leaderId) ?? null,
 );
 
 export const findings = computed(() => cluster.value?.verdict?.findings ?? []);
@@ -109,17 +96,7 @@ export function hexId(id: string): string {
 /** Numbers are strings in the JSON of protobuf, and fields that are zero or empty are missing. */
 type Raw = Readonly<Partial<Record<string, string>>>;
 
-interface RawMember {
-  readonly id?: string;
-  readonly name?: string;
-  readonly client_urls?: readonly string[];
-  readonly is_learner?: boolean;
-  readonly phase?: string;
-  readonly is_unhealthy?: boolean;
-  readonly zone?: string;
-  readonly status?: RawStatus;
-}
-
+type RawMember = Raw & { readonly client_urls?: readonly string[]; readonly status?: RawStatus };
 type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
 
 function statusOf(raw: RawStatus) {
@@ -127,6 +104,7 @@ function statusOf(raw: RawStatus) {
   return {
     version: raw['version'] ?? '',
     role: raw['role'] as 'leader' | 'follower' | 'candidate' | 'preCandidate',
+    leaderId: raw['leader_id'],
     term: numberIn('term'),
     commitIndex: numberIn('commit_index'),
     appliedIndex: numberIn('applied_index'),
@@ -148,15 +126,18 @@ function statusOf(raw: RawStatus) {
   };
 }
 
-function memberOf(raw: RawMember): Member {
+function memberOf(raw: RawMember) {
   return {
-    id: raw.id ?? '0',
-    name: raw.name ?? '',
+    /** Decimal, as the JSON API has it. */
+    id: raw['id'] ?? '0',
+    name: raw['name'] ?? '',
     clientUrls: raw.client_urls ?? [],
-    isLearner: raw.is_learner === true,
-    phase: raw.phase ?? '',
-    isUnhealthy: raw.is_unhealthy === true,
-    zone: raw.zone ?? '',
+    isLearner: Boolean(raw['is_learner']),
+    /** Empty unless the cluster is self-managed. */
+    phase: raw['phase'] ?? '',
+    isUnhealthy: Boolean(raw['is_unhealthy']),
+    zone: raw['zone'] ?? '',
+    /** Null: the member does not respond. */
     status: raw.status ? statusOf(raw.status) : null,
   };
 }
@@ -178,8 +159,8 @@ export async function refreshCluster(): Promise<void> {
   } catch (error) {
     clusterError.value = messageOf(timeout.aborted ? new UnreachableError() : error);
     // Nothing that this member says is current.
-    if (!(error instanceof ApiError))
-      cluster.value = cluster.value && withoutServing(cluster.value);
+    const known = cluster.value;
+    if (known && !(error instanceof ApiError)) cluster.value = withoutServing(known);
   }
 }
 

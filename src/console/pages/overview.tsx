@@ -100,7 +100,7 @@ const IN_PROGRESS = 100;
 
 /** The role of a voter that is not the current leader. */
 const ROLES = {
-  leader: 'former leader',
+  leader: 'another leader',
   follower: 'follower',
   preCandidate: 'no leader',
   candidate: 'no leader',
@@ -143,7 +143,7 @@ function MemberCard({ member, onAction }: MemberCardProps) {
             {status.quotaBytes > 0 && <span class="muted"> of {size(status.quotaBytes)}</span>}
           </Fact>
           <Fact name="Behind" title="Log entries that this member has not applied yet">
-            {leader.value === null ? 'unknown' : lag <= IN_PROGRESS ? 'up to date' : number(lag)}
+            {!leader.value?.status ? 'unknown' : lag <= IN_PROGRESS ? 'up to date' : number(lag)}
           </Fact>
           <Fact name="Term" title="The Raft term: each election increases it">
             {number(status.term)}

@@ -1,6 +1,5 @@
 import { FIRST_COMMAND_VERSION } from '../../kv/commands.js';
 import { formatId } from '../../lib/ids.js';
-import { toleranceOf, votersAmong } from '../../lib/voters.js';
 import { memberIdsOf } from '../../raft/messages.js';
 import { hasQuorum, hasVote } from '../../raft/node.js';
 import type {
@@ -11,6 +10,7 @@ import type {
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
 import { remedyFor } from '../status/findings.js';
+import { judge } from '../status/verdict.js';
 
 /** Election timeouts without a leader until the first report, and between two reports. */
 const FIRST_REPORT_TIMEOUTS = 5;
@@ -31,12 +31,6 @@ export class RestartForRepair extends MemberError {
   constructor() {
     super('MEMBER_STOPPED', 'restarting the member to repair its cluster');
   }
-}
-
-/** Whether too few voters answer to elect a leader. */
-export function hasLostMajority(members: readonly DescribedMember[]): boolean {
-  const tolerance = toleranceOf(votersAmong(members), ({ status }) => status !== undefined);
-  return members.length > 0 && tolerance < 0;
 }
 
 /** The names of the voters that do not answer. */
@@ -63,9 +57,9 @@ export async function runMajorityCheck(
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
       const members = await reporter.describeMembers();
-      const isLost = hasLostMajority(members) && !consensus.isStopped;
-      if (isLost) {
-        const missing = missingVoters(members);
+      const missing = missingVoters(members);
+      const isLost = missing.length > 0 && judge(members).summary.code === 'NO_MAJORITY';
+      if (isLost && !consensus.isStopped) {
         const fields = { missing, index: consensus.log.lastIndex, remedy: LOST_MAJORITY_REMEDY };
         logger.error(fields, 'no majority of the voters answers');
       }
