@@ -245,7 +245,7 @@
 # Level of detail at /metrics. extensive adds latency histograms for each gRPC method.
 # metrics: basic
 
-# Additional URLs that serve only /metrics, /health, /livez and /readyz.
+# Additional URLs that serve only /metrics and the health checks.
 # listen-metrics-urls: ''
 
 # URLs to listen on for HTTP clients (JSON gateway, metrics, health). --listen-client-urls then serve only gRPC.

@@ -68,9 +68,9 @@ export interface MemberApi {
   readonly isUpToDate: boolean;
   /**
    * Describes all members. Those that do not respond within an election timeout have no status. The
-   * leader checks their health for it, with an empty entry.
+   * leader checks their health for it, with an empty entry, unless a `recent` check is enough.
    */
-  describeMembers(): Promise<readonly DescribedMember[]>;
+  describeMembers(check?: 'new' | 'recent'): Promise<readonly DescribedMember[]>;
   /**
    * The result of a health check of the leader that is a few election timeouts old at most.
    * Undefined if there is no leader, or it does not answer.

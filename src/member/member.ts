@@ -252,8 +252,8 @@ export class Member implements MemberApi {
     return stagesOf(call, this.consensus.entryTimes, begunAt, endedAt);
   }
 
-  describeMembers(): Promise<readonly DescribedMember[]> {
-    return this.#parts.reporter.describeMembers();
+  describeMembers(check?: 'new' | 'recent'): Promise<readonly DescribedMember[]> {
+    return this.#parts.reporter.describeMembers(check);
   }
 
   /** Shows in the status and the metrics that another cluster answers at `url`. Empty: none. */

@@ -118,7 +118,7 @@ export function probes(
 
 /** Whether the cluster can spare this member now, as for a restart. */
 async function canStop(member: MemberApi): Promise<ProbeReply> {
-  const { serves, summary, findings } = judge(await member.describeMembers());
+  const { serves, summary, findings } = judge(await member.describeMembers('recent'));
   if (!serves) return { status: 503, text: `${summary.message}\n` };
   const needed = withCode(findings, 'VOTERS_NEEDED');
   if (!needed?.memberIds.includes(member.memberId)) return { status: 200, text: 'ok\n' };

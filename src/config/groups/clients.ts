@@ -86,7 +86,7 @@ export const http = {
   listenMetricsUrls: option({
     flag: 'listen-metrics-urls',
     kind: optionalUrls,
-    help: 'Additional URLs that serve only /metrics, /health, /livez and /readyz.',
+    help: 'Additional URLs that serve only /metrics and the health checks.',
   }),
   listenClientHttpUrls: option({
     flag: 'listen-client-http-urls',

@@ -68,11 +68,13 @@ export class StatusReporter {
   }
 
   /** See `MemberApi.describeMembers`. */
-  async describeMembers(): Promise<readonly DescribedMember[]> {
-    const { kv, consensus, heartbeatIntervalMs } = this.context;
+  async describeMembers(check: 'new' | 'recent' = 'new'): Promise<readonly DescribedMember[]> {
+    const { kv, consensus, heartbeatIntervalMs, electionTimeoutMs } = this.context;
+    const maxAgeMs =
+      check === 'new' ? heartbeatIntervalMs : RECENT_CHECK_TIMEOUTS * electionTimeoutMs;
     const { configuration } = consensus;
     const known = withUnknown(kv().members(), memberIdsOf(configuration));
-    const statuses = await Promise.all(known.map(({ id }) => this.ask(id, heartbeatIntervalMs)));
+    const statuses = await Promise.all(known.map(({ id }) => this.ask(id, maxAgeMs)));
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
     // The leader of this member comes first. After a divergence, the other side has one too.
     const ownLeader = statuses[known.findIndex(({ id }) => id === consensus.leaderId)];
