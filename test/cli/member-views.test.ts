@@ -125,7 +125,7 @@ test('finds members that do not answer, lag behind, or differ', () => {
   assert.deepEqual(codes({}, {}), ['VOTERS_EVEN']);
   const ahead = { appliedIndex: 9_000 };
   assert.deepEqual(problems(ahead, ahead, { appliedIndex: 3_999 }), [
-    'MEMBER_LAGS: n3 is 5001 entries behind',
+    'LAGGING: n3 is 5001 entries behind',
   ]);
   assert.deepEqual(problems({}, {}, { version: '0.4.0' }), [
     'VERSIONS_DIFFER: members have different versions: 0.3.0, 0.4.0',
@@ -135,7 +135,7 @@ test('finds members that do not answer, lag behind, or differ', () => {
 });
 
 test('passes on the errors of a member of 0.3.0, which has no findings', () => {
-  assert.deepEqual(problems({ errors: ['alarm:CORRUPT'] }), ['MEMBER_ERROR: n1: alarm:CORRUPT']);
+  assert.deepEqual(problems({ errors: ['alarm:CORRUPT'] }), ['REPORTED_ERROR: n1: alarm:CORRUPT']);
 });
 
 test('finds a zone or a host whose loss stops the cluster', () => {

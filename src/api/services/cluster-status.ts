@@ -34,7 +34,14 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
         const wantedVoters = isSelfManaged ? member.voterCount : 0;
         const respondingMemberId = member.memberId;
         const verdict = judge(members, wantedVoters);
-        return MembersResponse.encode({ respondingMemberId, members, wantedVoters, verdict });
+        const { remedy } = verdict.summary;
+        return MembersResponse.encode({
+          respondingMemberId,
+          members,
+          remedy,
+          wantedVoters,
+          verdict,
+        });
       }),
       unary(ClusterStatusService.MissingVoters, logger, async () => {
         const hasLeader = member.status().leaderId !== null;

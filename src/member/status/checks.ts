@@ -93,7 +93,7 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
     if (url) yield finding('SECOND_CLUSTER', `alarm: a second cluster answers at ${url}`);
     // Members of 0.3.0 and of etcd report only text.
     const all =
-      findings.length > 0 ? findings : errors.map((text) => finding('MEMBER_ERROR', text));
+      findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
     for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
       const memberIds = [member.id, ...own.memberIds];
       yield { ...own, memberIds, message: `${shownName(member)}: ${own.message}` };
@@ -157,7 +157,7 @@ function memberProblem(
     return [isLearner ? 'LEARNER_STALLED' : 'VOTER_STALLED', 'does not store entries in time'];
   }
   const lag = appliedIndex - status.appliedIndex;
-  if (lag > USUAL_LAG) return ['MEMBER_LAGS', `is ${lag} entries behind`];
+  if (lag > USUAL_LAG) return ['LAGGING', `is ${lag} entries behind`];
   return isLearner && !isSelfManaged ? ['LEARNER_WAITS', 'is a learner'] : null;
 }
 

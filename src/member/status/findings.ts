@@ -10,10 +10,9 @@ export type Severity = 'ok' | 'warning' | 'error' | 'critical';
 
 type Row = readonly [severity: Severity, subject: string, remedy: string];
 
-const runbook = (title: string) => `see docs/how-to/runbooks.md, "${title}"`;
-const SPACE = runbook('Writes fail for lack of space');
-const STORING = runbook('A member does not store entries');
-const DIVERGENCE = runbook('Logs that have diverged');
+const SPACE = 'see docs/how-to/runbooks.md, "Writes fail for lack of space"';
+const STORING = 'see docs/how-to/runbooks.md, "A member does not store entries"';
+const DIVERGENCE = 'see docs/how-to/runbooks.md, "Logs that have diverged"';
 
 const FINDINGS = {
   // One of these is the summary of a verdict.
@@ -27,12 +26,12 @@ const FINDINGS = {
     'cluster',
     'start the missing voters, or repair the network. If their data are lost, run ' +
       '`raftkv repair` at a remaining member. It can lose the latest writes: ' +
-      runbook('When the majority is lost for good'),
+      'see docs/how-to/runbooks.md, "When the majority is lost for good"',
   ],
 
   // The code of an alarm is its name.
   NOSPACE: ['critical', 'alarms', `delete keys and compact, or free disk space; ${SPACE}`],
-  CORRUPT: ['critical', 'alarms', runbook('Members that differ')],
+  CORRUPT: ['critical', 'alarms', 'see docs/how-to/runbooks.md, "Members that differ"'],
   RESTORED: ['error', 'alarms', 'check the keys and users, then run `raftkv alarm disarm`'],
   DIVERGED: [
     'error',
@@ -47,7 +46,7 @@ const FINDINGS = {
 
   DISK_LOW: ['error', 'member', 'free disk space before the member stops'],
   MEMORY_LOW: ['error', 'member', SPACE],
-  MEMBER_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
+  REPORTED_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
   VOTER_DOWN: ['error', 'member', 'restart it, or replace it with `raftkv member replace`'],
   REPLICA_DOWN: ['error', 'member', 'restart it, or start another replica, which gets its vote'],
   VOTER_CUT_OFF: ['error', 'member', 'check its log and its connections to its peers'],
@@ -55,7 +54,7 @@ const FINDINGS = {
   LEARNER_DOWN: ['warning', 'member', 'restart or remove it; a self-managed cluster removes it'],
   LEARNER_STALLED: ['warning', 'member', STORING],
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
-  MEMBER_LAGS: ['warning', 'member', 'check its disk and its network'],
+  LAGGING: ['warning', 'member', 'check its disk and its network'],
 
   VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],
   VOTERS_OPTION: [
@@ -74,7 +73,7 @@ const FINDINGS = {
   ZONE_NEEDED: ['warning', 'zones', 'it needs healthy voters in at least three zones'],
 
   BACKUPS_WORK: ['ok', 'backups', ''],
-  BACKUPS_FAIL: ['error', 'backups', runbook('Backups fail')],
+  BACKUPS_FAIL: ['error', 'backups', 'see docs/how-to/runbooks.md, "Backups fail"'],
   BACKUPS_AMBIGUOUS: ['warning', 'backups', ''],
   RESTORING: ['error', 'backups', 'if its command hangs, run `raftkv snapshot cancel-restore`'],
 } as const satisfies Record<string, Row>;
