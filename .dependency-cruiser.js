@@ -68,6 +68,8 @@ const MAY_IMPORT = {
     'config',
     'coordination',
     'client',
+    // For the findings, and to judge a cluster whose members send no verdict.
+    'member',
     'backup',
     'storage',
     'tls',
