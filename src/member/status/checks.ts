@@ -18,7 +18,7 @@ export interface Named {
 }
 
 /** A member that answers. */
-export interface Report extends Named {
+interface Report extends Named {
   readonly status: MemberStatus;
   readonly isUnhealthy: boolean;
 }
