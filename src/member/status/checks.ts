@@ -1,6 +1,7 @@
 /* The checks of a cluster. They have no clock and no network. */
 import { groupBy } from '../../lib/group-by.js';
 import { formatId } from '../../lib/ids.js';
+import { ago, formatTime } from '../../lib/time-text.js';
 import type {
   DescribedMember,
   Finding,
@@ -66,10 +67,9 @@ function* alarms({ members, reports }: Reports): Generator<Finding> {
   yield* alarmFinding('DIVERGED', status.divergedIds, members);
   if (status.automaticRestore) {
     const { timeMs, backup, keys } = status.automaticRestore;
-    const time = new Date(timeMs).toISOString().replace(/\.\d+/, '');
     yield finding(
       'RESTORED',
-      `alarm RESTORED: at ${time} the cluster had no data and restored ${backup} ` +
+      `alarm RESTORED: at ${formatTime(timeMs)} the cluster had no data and restored ${backup} ` +
         `(keys: ${keys}); all changes after that backup are lost`,
     );
   }
@@ -230,10 +230,4 @@ function listNames(members: readonly Named[]): string {
 
 export function counted(count: number, noun: string): string {
   return `${count} ${noun}${count === 1 ? '' : 's'}`;
-}
-
-function ago(seconds: number): string {
-  const units = { d: 86_400, h: 3_600, min: 60 };
-  const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['s', 1];
-  return `${Math.floor(seconds / size)} ${unit} ago`;
 }

@@ -1,0 +1,12 @@
+/* Times in messages. */
+
+/** In UTC, without milliseconds. */
+export function formatTime(unixMs: number): string {
+  return new Date(unixMs).toISOString().replace(/\.\d+/, '');
+}
+
+export function ago(seconds: number): string {
+  const units = { d: 86_400, h: 3_600, min: 60 };
+  const [unit, size] = Object.entries(units).find(([, one]) => seconds >= 2 * one) ?? ['s', 1];
+  return `${Math.floor(seconds / size)} ${unit} ago`;
+}
