@@ -12,7 +12,7 @@ const MAY_IMPORT = {
   storage: ['raft', 'kv', 'rpc', 'lib'],
   backup: ['config', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   member: ['backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
-  bootstrap: ['config', 'member', 'backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
+  lifecycle: ['config', 'transport', 'member', 'backup', 'storage', 'raft', 'kv', 'rpc', 'lib'],
   http2: ['net', 'rpc', 'lib'],
   transport: ['http2', 'raft', 'tls', 'net', 'rpc', 'lib'],
   client: ['tls', 'rpc', 'lib'],
@@ -25,7 +25,7 @@ const MAY_IMPORT = {
     'metrics',
     'api',
     'transport',
-    'bootstrap',
+    'lifecycle',
     'member',
     'backup',
     'storage',
@@ -37,6 +37,7 @@ const MAY_IMPORT = {
   ],
   embed: [
     'server',
+    'lifecycle',
     'config',
     'api',
     'coordination',
@@ -111,7 +112,12 @@ export default {
     {
       name: 'only-ports-of-raft',
       from: { path: inFolders(['storage', 'transport']) },
-      to: { path: '^src/raft/', pathNot: '/(ports|messages|timeline|entry-codec|errors)\\.ts$' },
+      to: { path: '^src/raft/', pathNot: '/(ports|messages|entry-codec|errors)\\.ts$' },
+    },
+    {
+      name: 'only-types-of-the-transport',
+      from: { path: inFolders(['lifecycle']) },
+      to: { path: '^src/transport/', dependencyTypesNot: ['type-only'] },
     },
     {
       name: 'only-ports-of-kv',
@@ -135,7 +141,7 @@ export default {
       from: { pathNot: inFolders(['raft']) },
       to: {
         path: '^src/raft/',
-        pathNot: '/(node|status|ports|messages|timeline|options|errors|entry-codec|log)\\.ts$',
+        pathNot: '/(node|status|ports|messages|options|errors|entry-codec|log)\\.ts$',
       },
     },
     {
@@ -158,7 +164,7 @@ export default {
     {
       name: 'no-modules-of-node',
       comment: 'The simulator runs this code: time, disk and network come in through ports.',
-      from: { path: inFolders(['raft', 'kv', 'member', 'bootstrap', 'coordination']) },
+      from: { path: inFolders(['raft', 'kv', 'member', 'lifecycle', 'coordination']) },
       to: { dependencyTypes: ['core'], pathNot: '^(zlib|util/types)$' },
     },
     {

@@ -1,8 +1,11 @@
+import { statSync } from 'node:fs';
+import { readablePath } from '../config/credentials.js';
+import type { ServerHooks } from '../server/startup.js';
 import { createRequire } from 'node:module';
 import { PerformanceObserver } from 'node:perf_hooks';
 import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'node:v8';
 import type * as Koffi from 'koffi';
-import { gatherOptions, resolveOptions } from '../config/config.js';
+import { gatherOptions, reloadingReplicaOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
@@ -83,7 +86,14 @@ export async function runServer(args: readonly string[]): Promise<number> {
       .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
     const { openLogger } = await import('./logging.js');
     const loaded = { config, warnings: [...warnings, ...exposed] };
-    return await serve(loaded, etcdVariables(gathered), openLogger(config));
+    const logger = openLogger(config);
+    // A pipe can be read only once.
+    const file = config.selfManagement && gathered.configFile;
+    const reload =
+      file && statSync(readablePath(file)).isFile()
+        ? await reloadingReplicaOptions(file, () => gatherOptions(args, process.env), logger)
+        : undefined;
+    return await serve(loaded, etcdVariables(gathered), logger, reload);
   } catch (thrown) {
     // After a failed start, writes or lookups may still hang in the thread pool.
     if (!(thrown instanceof ConfigError)) startExitWatchdog();
@@ -105,6 +115,7 @@ async function serve(
   { config, warnings }: LoadedConfig,
   etcdVariables: readonly string[],
   logger: Logger,
+  reload: ServerHooks['reload'],
 ): Promise<number> {
   const notifySystemd = systemdNotifier(logger);
   const exitWith = (error: Error, message: string): never => {
@@ -162,6 +173,7 @@ async function serve(
         else exitWith(error, 'member failed, exiting');
       },
       onKeysRead,
+      reload,
       onRejoined: reportReady,
       signal: aborted.signal,
     });

@@ -1,3 +1,5 @@
+import type { Logger } from '../lib/logger.js';
+import { reloading } from '../tls/reloading.js';
 import { requireBackupDir } from './backups.js';
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
@@ -6,7 +8,11 @@ import { type GatheredOptions, parseServerFlags, readEnvironment } from './flags
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
-import { selfManagementWarnings, withReplicaDefaults } from './self-management.js';
+import {
+  type ReplicaOptions,
+  selfManagementWarnings,
+  withReplicaDefaults,
+} from './self-management.js';
 import {
   configWarnings,
   flagOf,
@@ -39,7 +45,7 @@ export async function gatherOptions(
   const warnings = [...(file?.warnings ?? []), ...environment.warnings, ...readFeatureGates(given)];
   checkDiscoveryFlags(given);
   warnings.push(...removeUnsupported(given));
-  return { given, warnings };
+  return { given, warnings, configFile: path };
 }
 
 /** @param stderrIsTerminal selects the default of --log-format. @throws ConfigError */
@@ -50,6 +56,29 @@ export function resolveOptions(
   const values = readValues((key) => given.get(options[key].flag), flagOf);
   const loaded = resolve(values, (key) => given.has(options[key].flag), flagOf, stderrIsTerminal);
   return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
+}
+
+/**
+ * Returns a function that reads `--join` and `--voters` again, so that the configuration file can
+ * change without a restart. While the file is unusable, the previous values remain in use.
+ *
+ * @param gather repeats `gatherOptions`
+ */
+export function reloadingReplicaOptions(
+  configFile: string,
+  gather: () => Promise<GatheredOptions>,
+  logger: Logger,
+): Promise<() => Promise<ReplicaOptions>> {
+  const read = async (): Promise<ReplicaOptions> => {
+    const { join, selfManagement } = resolveOptions(await gather(), false).config;
+    if (selfManagement === null) throw new ConfigError(`${configFile} does not set join any more`);
+    return { join, voters: selfManagement.voters };
+  };
+  const messages = {
+    reloaded: 'reloaded --join and --voters',
+    failed: 'failed to reload --join and --voters, using the previous values',
+  };
+  return reloading({ ...messages, files: [configFile], read, create: (same) => same }, logger);
 }
 
 function resolve(

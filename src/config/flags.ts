@@ -6,6 +6,7 @@ import { isUnsupportedBoolean } from './unsupported.js';
 
 /** All options that were given, by the current name of each flag. */
 export interface GatheredOptions {
+  readonly configFile?: string | undefined;
   readonly given: ReadonlyMap<string, Given>;
   /** One line each. */
   readonly warnings: readonly string[];

@@ -14,6 +14,12 @@ export interface SelfManagementConfig {
   readonly leavesOnStop: boolean;
 }
 
+/** The options that a replica reads again from its configuration file while it runs. */
+export interface ReplicaOptions {
+  readonly join: readonly string[];
+  readonly voters: number;
+}
+
 /**
  * Parses an address to discover: `host:port`, or a URL. Without a scheme, it has that of the peer
  * URLs of this replica.

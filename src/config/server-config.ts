@@ -285,7 +285,7 @@ export function clientSideUrls(config: ServerConfig): HostPort[] {
 }
 
 /** For a member without data. @throws ConfigError */
-export function requireBootstrap({ bootstrap }: ServerConfig): Bootstrap {
+export function requireBootstrap({ bootstrap }: Pick<ServerConfig, 'bootstrap'>): Bootstrap {
   if (bootstrap instanceof ConfigError) throw bootstrap;
   return bootstrap;
 }

@@ -9,6 +9,7 @@ import { SETTINGS_VERSION } from './commands.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { type ClusterSettings, NO_SETTINGS, settingsAfter } from './settings.js';
+import type { TimelineRecord } from './timeline.js';
 
 /**
  * The replicated data of a member. `name` and `clientURLs` are empty until the member publishes
@@ -113,37 +114,6 @@ export function changeText(change: MemberChange): string {
 /** Why a membership change is not possible. */
 export type ChangeProblem =
   'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
-
-/** The timeline that backups name, and then its past, the parent first. Each appears once. */
-export function timelineChain(
-  timeline: Pick<TimelineRecord, 'restores' | 'id' | 'ancestors' | 'restoredFrom'>,
-  clusterId: bigint,
-): bigint[] {
-  const { restores, id, ancestors, restoredFrom } = timeline;
-  return [...new Set([...restores, id || clusterId, ...ancestors, ...restoredFrom])];
-}
-
-/** The replicated part of Timeline in src/raft/timeline.ts. */
-export interface TimelineRecord {
-  readonly id: bigint;
-  readonly origin: bigint;
-  readonly ancestors: readonly bigint[];
-  /** See StateRecord in proto/store.proto. */
-  readonly ancestorAuthVersions: readonly number[];
-  /**
-   * The timelines of the backups that the cluster has restored, and those that it passed over. They
-   * are no `ancestors`: their members may be alive and have newer data, so they must not give way.
-   */
-  readonly restoredFrom: readonly bigint[];
-  /**
-   * The descendants of `id` that restores into the running cluster have begun, the newest first.
-   * The log goes on in them, so members still compare `id`. Backups name the newest.
-   */
-  readonly restores: readonly bigint[];
-}
-
-/** For `restoredFrom` and for `restores`. Each batch of changes writes them with the state. */
-export const MAX_PAST_TIMELINES = 8;
 
 /** The current members and the ids of removed ones. */
 export interface MemberList {
@@ -304,14 +274,7 @@ export class MemberTable {
   constructor(
     records: readonly Member[],
     commandVersion: number,
-    timeline: TimelineRecord = {
-      id: 0n,
-      origin: 0n,
-      ancestors: [],
-      ancestorAuthVersions: [],
-      restoredFrom: [],
-      restores: [],
-    },
+    timeline: TimelineRecord,
     settings = NO_SETTINGS,
   ) {
     for (const { isRemoved, ...member } of records) {

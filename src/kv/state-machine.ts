@@ -19,7 +19,8 @@ import { execute, type Tables } from './execute.js';
 import { HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
-import { type MemberRecord, MemberTable, type TimelineRecord } from './members.js';
+import { type MemberRecord, MemberTable } from './members.js';
+import { readTimeline, timelineFields, type TimelineRecord } from './timeline.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
@@ -90,10 +91,7 @@ export class KvStateMachine {
     );
     const leases = new LeaseTable(await loadTable(store, 'lease', decodeLeaseRecord), attachments);
     const storedMembers = await loadTable(store, 'member', (_key, record) => Member.decode(record));
-    const { timelineId: id, timelineOrigin: origin, timelineAncestors: ancestors } = state;
-    const { timelineRestoredFrom: restoredFrom, timelineRestores: restores } = state;
-    const { ancestorAuthVersions } = state;
-    const timeline = { id, origin, ancestors, ancestorAuthVersions, restoredFrom, restores };
+    const timeline = readTimeline(state);
     const settings = { voters: state.voters, agreedVotersOption: state.agreedVotersOption };
     const members = new MemberTable(storedMembers, state.commandVersion, timeline, settings);
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
@@ -448,13 +446,8 @@ export class KvStateMachine {
       finishedCompactRevision: this.#compaction.finished,
       revisionRecords: this.#mvcc.records.count,
       commandVersion: this.#members.commandVersion,
-      timelineId: this.timeline.id,
-      timelineOrigin: this.timeline.origin,
-      timelineAncestors: this.timeline.ancestors,
-      ancestorAuthVersions: this.timeline.ancestorAuthVersions,
-      timelineRestoredFrom: this.timeline.restoredFrom,
+      ...timelineFields(this.timeline),
       ...this.settings,
-      timelineRestores: this.timeline.restores,
       upload: this.#tables.restore.upload,
       automaticRestore: this.#alarms.automaticRestore,
     };

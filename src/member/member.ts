@@ -2,7 +2,8 @@ import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
 import type { KeySpaceHash } from '../kv/hash.js';
-import { type MemberRecord, timelineChain } from '../kv/members.js';
+import type { MemberRecord } from '../kv/members.js';
+import { timelineChain } from '../kv/timeline.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
 import { isReadOnlyTxn } from '../kv/txn.js';
@@ -10,7 +11,7 @@ import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import type { TurnScheduler } from '../lib/turn-scheduler.js';
-import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
+import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type {
@@ -40,14 +41,10 @@ import {
 import { type LocalContext, localContext } from './context.js';
 import type { Environment } from './environment.js';
 import { MemberError } from './errors.js';
+import type { MemberIdentity } from './identity/member-identity.js';
 import { requireUploadFits } from './maintenance/restore-check.js';
 import { type KeySpace, type MemberDisk, openMemberDisk } from './member-disk.js';
-import {
-  announceRepair,
-  planRepair,
-  REPLACED_TEXT,
-  RestartForRepair,
-} from './membership/lost-majority.js';
+import { announceRepair, planRepair, RestartForRepair } from './membership/lost-majority.js';
 import { REMOVED_TEXT } from './membership/membership.js';
 import type { MemberOptions } from './options.js';
 import { stagesOf } from './requests/stages.js';
@@ -81,8 +78,7 @@ export class Member implements MemberApi {
   readonly auth: AuthApi;
   readonly maintenance: MaintenanceApi;
   readonly membership: MembershipApi;
-  /** For the transport, which compares the incarnations when two members connect. */
-  readonly incarnations: IncarnationCheck;
+  readonly identity: MemberIdentity;
   /** Answers the requests of peers. */
   readonly peerHandler: PeerHandler & PeerCallHandler;
 
@@ -111,7 +107,7 @@ export class Member implements MemberApi {
     this.auth = parts.auth;
     this.maintenance = parts.maintenance;
     this.membership = parts.membership;
-    this.incarnations = parts.incarnations;
+    this.identity = parts.identity;
     this.peerHandler = parts.peerHandler;
   }
 
@@ -137,7 +133,7 @@ export class Member implements MemberApi {
         throw new MemberError('MEMBER_REMOVED', REMOVED_TEXT);
       }
       const member = new Member(localContext(options, ports), ports, disk);
-      const { refusal } = member.#parts.incarnations;
+      const { refusal } = member.identity;
       if (refusal) throw refusal;
       await ports.beforeStart?.(member);
       member.#start();
@@ -199,7 +195,7 @@ export class Member implements MemberApi {
 
   /** Whether the cluster knows this incarnation of the member, with its name and client URLs. */
   get isPublished(): boolean {
-    return this.#parts.incarnations.isPublished;
+    return this.identity.isPublished;
   }
 
   get isAwaitingVote(): boolean {
@@ -208,7 +204,7 @@ export class Member implements MemberApi {
 
   /** Differs between clusters bootstrapped or restored with the same flags. 0: none yet. */
   get timelineId(): bigint {
-    return this.#keySpace.kv.timeline.restores[0] ?? this.incarnations.timeline.id;
+    return this.#keySpace.kv.timeline.restores[0] ?? this.identity.timeline.id;
   }
 
   /** The timelines that this one was made from or has replaced, its parent first. */
@@ -264,6 +260,11 @@ export class Member implements MemberApi {
   /** See `MemberStatus.discovery_gaps` in proto/status.proto. */
   reportDiscoveryGaps(gaps: readonly string[]): void {
     this.#parts.reporter.discoveryGaps = gaps;
+  }
+
+  /** Warns in the status that `--join` does not show these members. */
+  reportUndiscovered(ids: readonly bigint[]): void {
+    this.#parts.reporter.undiscoveredIds = ids;
   }
 
   /** Shows the scheduled backups in the status. */
@@ -385,19 +386,6 @@ export class Member implements MemberApi {
   /** Ids of removed members. They cannot be used again. */
   get removedIds(): ReadonlySet<bigint> {
     return this.#keySpace.kv.removedMembers;
-  }
-
-  /**
-   * Called whenever a peer says that this member was removed. Stops it after an election timeout,
-   * unless it has a leader: then its log will show whether the peer is right.
-   */
-  onRemoved(): void {
-    if (!this.consensus.hasActiveLeader()) this.#parts.membership.onRemoved();
-  }
-
-  /** Called when a peer says that its timeline has replaced that of this member. */
-  onReplaced(): void {
-    if (!this.isStopped) this.leave(new MemberError('MEMBER_REPLACED', REPLACED_TEXT));
   }
 
   planRepair(): Promise<RepairResponse> {

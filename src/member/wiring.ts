@@ -12,6 +12,9 @@ import { MemberAuth, Tokens } from './auth.js';
 import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
+import { KnownMembers } from './identity/known-members.js';
+import { MemberIdentity } from './identity/member-identity.js';
+import { keepPublished, runPublisher } from './identity/publisher.js';
 import { Checkpoints } from './leases/checkpoints.js';
 import { Leases } from './leases/leases.js';
 import { Lessor } from './leases/lessor.js';
@@ -22,13 +25,9 @@ import { runMaintenance } from './maintenance/periodic.js';
 import type { MemberDisk } from './member-disk.js';
 import { Autopilot } from './membership/autopilot.js';
 import { ChangeReporter } from './membership/change-reporter.js';
-import { KnownMembers } from './membership/known-members.js';
 import { runMajorityCheck } from './membership/lost-majority.js';
-import { MemberIncarnations } from './membership/member-incarnations.js';
-import { MemberTimeline } from './membership/member-timeline.js';
 import { Membership } from './membership/membership.js';
 import { PeerAddresses } from './membership/peer-addresses.js';
-import { completePublication, runPublisher } from './membership/publisher.js';
 import { ReconfigurationQueue } from './membership/reconfiguration.js';
 import { SelfManagement } from './membership/self-management.js';
 import { PendingProposals } from './requests/proposals.js';
@@ -47,7 +46,7 @@ import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
 
 /** How the parts end their member. */
-interface Lifecycle {
+interface Endings {
   /** Consensus has stopped because of an error. */
   readonly onFailure: (error: Error) => void;
   /** Stops the member permanently. */
@@ -67,7 +66,7 @@ export function wire(
   local: LocalContext,
   environment: Environment,
   { keySpace, raftStore, loaded }: MemberDisk,
-  { onFailure, leave }: Lifecycle,
+  { onFailure, leave }: Endings,
 ) {
   const { memberId, clock, scheduler, random, logger, peerClient, tuning } = local;
   const { transport, onPeers = () => undefined } = environment;
@@ -91,7 +90,7 @@ export function wire(
   kv().auth.listener = tokens;
   const applier = new Applier(local, keySpace, pending, watches, {
     onMembers,
-    onTimeline: () => timeline.save(),
+    onTimeline: () => identity.saveTimeline(),
     onCommandVersion,
   });
   const node: RaftNode = new RaftNode(memberId, loaded, local.raft, {
@@ -142,16 +141,7 @@ export function wire(
   const isMovingVotes = (): boolean => autopilot?.isMovingVotes ?? false;
   const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes);
   const membership = new Membership(context, node, pending, barrier, queue, leave);
-  const timeline = new MemberTimeline(context, raftStore, fail);
-  const incarnations = new MemberIncarnations(
-    context,
-    raftStore,
-    node,
-    knownMembers,
-    timeline,
-    leave,
-    onDivergence,
-  );
+  const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
   const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
   const selfManagement = new SelfManagement(context, node, transport, membership, statusOf);
@@ -209,12 +199,12 @@ export function wire(
     // They are closed while the key space is damaged.
     if (command === null && !node.status.isStopped) watches.reopen();
     if (command === null) lessor.onReplaced();
-    timeline.save();
+    identity.saveTimeline();
     knownMembers.save();
     peerAddresses.refresh();
     membership.onApplied(command);
     changes.onApplied(command);
-    incarnations.onMembers();
+    identity.onMembers();
   }
 
   function onDivergence(peer: bigint): void {
@@ -260,16 +250,16 @@ export function wire(
 
   /** Starts consensus and the long-running tasks. They end when consensus has stopped. */
   function start(): Promise<void>[] {
-    timeline.save();
+    identity.saveTimeline();
     knownMembers.save();
     peerAddresses.refresh();
     node.start();
-    const published = runPublisher(context, incarnations, barrier, propose);
+    const published = runPublisher(context, identity, barrier, propose);
     return [
       flusher.run(),
       runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
       published.then(() => selfManagement.run()),
-      published.then(() => completePublication(context, incarnations, propose)),
+      published.then(() => keepPublished(context, identity, propose)),
       ...(autopilot ? [autopilot.run()] : []),
       runMajorityCheck(context, reporter),
       leases.run(),
@@ -286,7 +276,7 @@ export function wire(
         if (await reclaimer.reclaim()) await usage.measure();
       }),
       peerClient
-        ? incarnations.introduce(peerClient, environment.beforeBootstrap)
+        ? identity.connectToPeers(peerClient, environment.beforeBootstrap)
         : Promise.resolve(),
     ];
   }
@@ -315,7 +305,7 @@ export function wire(
     knownMembers,
     membership,
     selfManagement,
-    incarnations,
+    identity,
     maintenance,
     corruption,
     reporter,

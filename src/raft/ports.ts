@@ -24,7 +24,6 @@ import type {
   TimeoutNowArgs,
   TimeoutNowReply,
 } from './messages.js';
-import type { Timeline } from './timeline.js';
 
 /** Everything a RaftStore holds. */
 export interface Loaded {
@@ -190,48 +189,6 @@ export interface PeerClient {
 /** Handles the calls of PeerClient. Resolves to null for no response. */
 export interface PeerCallHandler {
   callPeer(request: PeerRequest): Promise<PeerResponse | null>;
-}
-
-/** One run of a member on its data directory, from its start until it stops. */
-export interface Incarnation {
-  /** 1 for the first incarnation of a data directory. */
-  readonly number: number;
-  /** Drawn at random. */
-  readonly id: bigint;
-}
-
-/**
- * Compares the timelines and incarnations of two members when a connection between them opens:
- * src/member/membership/member-incarnations.ts.
- */
-export interface IncarnationCheck {
-  /** The incarnation of this process. */
-  readonly own: Incarnation;
-  readonly timeline: Timeline;
-  readonly hasLeader: boolean;
-  /** The latest incarnation of `peer` that this member knows of. */
-  latestOf(peer: MemberId): Incarnation | undefined;
-  /**
-   * Called with what the peer has introduced itself with: its incarnation, the latest incarnation
-   * of this member that it knows of, its timeline, and whether it has a leader. This member may
-   * stop if a later incarnation of it exists.
-   *
-   * @returns whether the connection may be used
-   */
-  onIntroduction(
-    peer: MemberId,
-    incarnation: Incarnation,
-    knownIncarnation: Incarnation | undefined,
-    timeline: Timeline,
-    peerHasLeader?: boolean,
-  ): boolean;
-  /**
-   * Reports a caller and returns true if it has the data of this cluster, although this member
-   * leads and knows of neither its addition nor its removal.
-   */
-  reportIfForgotten(caller: MemberId, timeline: Timeline): boolean;
-  /** Called whenever `peer` has refused this member for that reason. This member may stop. */
-  onForgottenBy(peer: MemberId): void;
 }
 
 export type { Clock, Logger, Random };

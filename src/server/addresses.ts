@@ -93,10 +93,7 @@ async function addressesOf(
  * or else its only one. Null if that cannot be known yet.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
-  // The name of this machine often resolves to a loopback address here, but not elsewhere.
-  const remote = replicas.filter(({ host }) => !isLoopback(host));
-  const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
-  const routed = target && (await sourceAddress(target).catch(() => null));
+  const routed = await routedAddress(replicas);
   if (routed) return routed;
   // An address with a scope is valid only on its link.
   const all = Object.values(networkInterfaces())
@@ -105,6 +102,25 @@ export async function ownAddress(replicas: readonly HostPort[]): Promise<string 
   const ipv4 = all.filter(({ family }) => family === 'IPv4');
   const [only, ...others] = ipv4.length > 0 ? ipv4 : all;
   return others.length === 0 ? (only?.address ?? null) : null;
+}
+
+/** The address from which this machine reaches the other replicas. Null if there is no route. */
+export async function routedAddress(replicas: readonly HostPort[]): Promise<string | null> {
+  // The name of this machine often resolves to a loopback address here, but not elsewhere.
+  const remote = replicas.filter(({ host }) => !isLoopback(host));
+  const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
+  return target ? sourceAddress(target).catch(() => null) : null;
+}
+
+/** False if that is unknown, for example because the process has no file descriptor left. */
+export function hasLostAddress(host: string): boolean {
+  try {
+    return !Object.values(networkInterfaces()).some((all) =>
+      all?.some((at) => at.address === host),
+    );
+  } catch {
+    return false;
+  }
 }
 
 /** Connecting a datagram socket selects a route, and sends nothing. */

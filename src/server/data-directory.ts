@@ -2,13 +2,14 @@ import { existsSync } from 'node:fs';
 import { join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import { type Bootstrap, requireBootstrap, type ServerConfig } from '../config/server-config.js';
-import { renameFile, syncFile } from '../lib/files.js';
-import { formatId } from '../lib/ids.js';
+import { renameFile, replaceFile, syncFile } from '../lib/files.js';
+import type { Logger } from '../lib/logger.js';
+import type { DataFolders } from '../lifecycle/set-aside.js';
 import { StorageError } from '../raft/errors.js';
 import { storedIdentity } from '../storage/data-directory.js';
 import { DamageError } from '../storage/errors.js';
 import type { MemberMarker } from '../storage/member-store.js';
-import { SET_ASIDE } from '../storage/set-aside.js';
+import { SET_ASIDE, setAside } from '../storage/set-aside.js';
 
 /**
  * The ids with which a member will start: from its data directory or, without data, from the
@@ -46,21 +47,30 @@ export async function checkBeforeStart(config: ServerConfig): Promise<void> {
 /** The prefix of folders that only an operator deletes. */
 export const OTHER_CLUSTER = `${SET_ASIDE}-`;
 
-/**
- * Call it before the data that were set aside are replaced or deleted. Those of another cluster
- * than the present one may be its only copy, so they get a name of their own.
- */
-export async function keepOtherCluster({ dataDir, walDir }: ServerConfig): Promise<void> {
-  const aside = await storedIdentity(join(dataDir, SET_ASIDE)).catch((thrown: unknown) => {
-    if (!(thrown instanceof DamageError)) throw thrown;
-  });
-  const present = await storedIdentity(dataDir).catch(() => null);
-  if (!aside || aside.clusterId === present?.clusterId) return;
-  const name = `${OTHER_CLUSTER}${formatId(aside.clusterId)}-${Date.now()}`;
-  // The data directory goes last, because it shows that something is left to do.
-  for (const directory of [walDir ?? dataDir, dataDir]) {
-    if (!existsSync(join(directory, SET_ASIDE))) continue;
-    await renameFile(join(directory, SET_ASIDE), join(directory, name));
-    await syncFile(directory);
-  }
+export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
+  const { dataDir, walDir } = config;
+  const aside = join(dataDir, SET_ASIDE);
+  return {
+    readMarker: (folder) =>
+      storedIdentity(folder === 'current' ? dataDir : aside).catch((thrown: unknown) => {
+        // Data that merely cannot be read now must not be replaced.
+        if (folder === 'setAside' && !(thrown instanceof DamageError)) throw thrown;
+        return null;
+      }),
+    writeFile: (name, content) =>
+      replaceFile(join(dataDir, name), (file) => file.writeFile(content)),
+    async moveAside() {
+      await setAside(config, true);
+      logger.warn({ path: aside }, 'set the data aside');
+    },
+    discard: () => setAside(config, false),
+    async archive(suffix) {
+      // The data directory goes last, because it shows that something is left to do.
+      for (const directory of [walDir ?? dataDir, dataDir]) {
+        if (!existsSync(join(directory, SET_ASIDE))) continue;
+        await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));
+        await syncFile(directory);
+      }
+    },
+  };
 }

@@ -14,11 +14,11 @@ import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
+import type { MemberSignals } from '../lifecycle/ports.js';
 import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
-import { openClientListeners } from './listeners.js';
-import type { Running } from './start-member.js';
-import { API, type Data, type Startup } from './startup.js';
+import { type ListenerParts, openClientListeners } from './listeners.js';
+import { API, type Startup } from './startup.js';
 import { certificatesInUse } from './tls.js';
 
 /** Interval at which a starting member checks whether it is ready. */
@@ -26,21 +26,26 @@ const READY_POLL_MS = 10;
 /** Without a leader, a member with data serves clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
 
+interface Running extends MemberSignals, Pick<ListenerParts, 'budget' | 'disk' | 'peers'> {
+  readonly member: Member;
+  readonly audit: AuditLog | null;
+}
+
 /**
  * Opens the ports for clients and starts the scheduled backups. Disconnects the clients when the
  * member fails.
  */
-export async function serveClients(startup: Startup, data: Data, running: Running) {
+export async function serveClients(startup: Startup, running: Running) {
   const { config, logger, resources, clientTls, peerTls } = startup;
-  const { member, peers, budget, failed } = running;
-  const services = await openServices(startup, member, data.audit);
+  const { member, audit, disk, peers, budget, failed, stopping } = running;
+  const services = await openServices(startup, member, audit);
   resources.add(() => services.audit?.close());
   const backups = scheduledBackups(config, member, logger);
   const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
-  const stopping = new AbortController();
-  resources.add(() => stopping.abort());
+  const closed = new AbortController();
+  resources.add(() => closed.abort());
   const ports = { clock: new SystemClock(), wallClock: Date.now, logger };
-  void caughtUp.then(() => expireRestoreAlarm(member.maintenance, ports, stopping.signal));
+  void caughtUp.then(() => expireRestoreAlarm(member.maintenance, ports, closed.signal));
   const hasRoot = initialRoot(startup, member);
   const ready = caughtUp
     .then(() => hasRoot)
@@ -50,8 +55,8 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
     serving: hasRoot.then(() => untilServing(member, caughtUp, logger)),
     member,
     backups,
-    disk: data.directory.meters,
-    peers: peers.meters,
+    disk,
+    peers,
     tls: clientTls?.server ?? null,
     certificates: () => certificatesInUse([clientTls, peerTls]),
     logger: logger.child(API),
@@ -66,13 +71,14 @@ export async function serveClients(startup: Startup, data: Data, running: Runnin
   resources.add(() => backups?.stop());
   // A cluster that returns from an earlier backup would have no users.
   void hasRoot.then(() => backups?.start());
+  onAbort(stopping, () => services.health.setServing(false));
   onAbort(failed, () => {
     services.health.setServing(false);
     disconnectClients().catch((error: unknown) =>
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { services, ready, metrics, urls };
+  return { tables: services.tables, ready, metrics, ...urls };
 }
 
 /**

@@ -1,58 +1,30 @@
-import { join } from 'node:path';
+import { removeDownload, RestoreSource } from '../backup/restore/source.js';
 import { openBackupStore } from '../backup/stores/location.js';
-import { recordSeenCluster } from '../bootstrap/joining-member.js';
-import { ReplicaLife } from '../bootstrap/replica-life.js';
+import { NO_RESTORE } from '../config/backups.js';
+import { directoriesOf } from '../config/directories.js';
+import { heapLimits } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { asError } from '../lib/errors.js';
-import { replaceFile } from '../lib/files.js';
+import { urlsOf } from '../config/urls.js';
+import { SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
-import type { Member } from '../member/member.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
-import type { MemberId } from '../raft/messages.js';
-import type { ServiceTable } from '../rpc/handlers.js';
-import { storedIdentity } from '../storage/data-directory.js';
-import { finishSettingAside, SET_ASIDE, setAside } from '../storage/set-aside.js';
-import { keepOtherCluster } from './data-directory.js';
-import { otherPeerUrls } from './identity.js';
+import { SystemRandom } from '../lib/random.js';
+import type { Policy } from '../lifecycle/decision.js';
+import { Lifecycle } from '../lifecycle/lifecycle.js';
+import type { Site } from '../lifecycle/ports.js';
+import { hasData } from '../storage/data-directory.js';
+import { waitForDiskSpace } from '../storage/files.js';
+import { removeGarbage } from '../storage/garbage.js';
+import { openDataDirectory } from '../storage/leveldb/level-disk.js';
+import { finishSettingAside } from '../storage/set-aside.js';
+import { dataFolders } from './data-directory.js';
 import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
-import { serveClients } from './serve-clients.js';
-import { startMember } from './start-member.js';
-import {
-  API,
-  openData,
-  readSecrets,
-  replaceIfUnusable,
-  Resources,
-  type ServerHooks,
-  type Startup,
-  TRANSPORT,
-  withReplica,
-} from './startup.js';
-import { openClientTls, openPeerTls } from './tls.js';
+import { prepareMember, type Served } from './member-host.js';
+import { PeerNetwork } from './network.js';
+import { readKeys, type ServerHooks, type Startup } from './startup.js';
 import { Waiting } from './waiting.js';
 
-/** A running member with its listeners. The daemon and embedded members use the same. */
-export interface Server {
-  readonly member: Member;
-  /** The services for clients, for callers in this process. */
-  readonly tables: readonly ServiceTable[];
-  readonly budget: MemoryBudget;
-  /** URLs with the actual ports. Empty without listeners of the kind. */
-  readonly clientUrls: readonly string[];
-  readonly httpUrls: readonly string[];
-  readonly peerUrls: readonly string[];
-  /**
-   * Resolves when the member has published its name and client URLs, and has applied all entries
-   * that were committed before. In a self-managed cluster it also has the vote that it is due.
-   * Never resolves after `stop`.
-   */
-  readonly ready: Promise<void>;
-  /** The metrics of the member without those of the process, in the text format of Prometheus. */
-  readonly metrics: () => Promise<string>;
-  /** Whether a peer has answered recently. */
-  readonly reaches: (peer: MemberId) => boolean;
-  /** Reopens the audit log, after it was rotated. */
-  reopenFiles(): void;
+/** The current member of a process. The daemon and embedded nodes use the same. */
+export interface Server extends Served {
   /**
    * Hands leadership and vote over, waits up to `--shutdown-grace` for requests in progress, and
    * closes the data directory. Can be called several times.
@@ -71,108 +43,100 @@ export async function startServer(
 ): Promise<Server> {
   requireDescriptors();
   const config = await chooseFreePorts(given);
-  const parts = { ...hooks, ...(await readSecrets(config, logger)), config, logger };
-  const { onFailure, onRejoined = () => undefined } = hooks;
-  const isSelfManaged = config.selfManagement !== null;
-  if (isSelfManaged) await finishSettingAside(config);
-  const life = await ReplicaLife.start(
+  const ports = { ...(await readKeys(config, logger)), config, logger };
+  hooks.onKeysRead?.();
+  // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
+  const { backups, backupKeyFile } = config;
+  if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
+  await requireFreePorts(config, hooks.signal);
+
+  // One object for all members of the process, so that they see a reloaded --voters.
+  const selfManagement = config.selfManagement && { ...config.selfManagement };
+  if (selfManagement) await finishSettingAside(config);
+  const readJoin = async (): Promise<readonly string[]> => {
+    const reloaded = await hooks.reload?.();
+    if (reloaded && selfManagement) selfManagement.voters = reloaded.voters;
+    return reloaded?.join ?? config.join;
+  };
+  const policy = (): Policy =>
+    selfManagement
+      ? { ...selfManagement, kind: 'selfManaged' }
+      : { kind: 'static', state: config.initialClusterState, bootstrap: config.bootstrap };
+  const network = new PeerNetwork(ports, hooks.discover ?? readJoin);
+  const waiting = new Waiting(ports);
+  const lifecycle = await Lifecycle.start<Served>(
     {
+      settings: { ...config, hasWalDir: config.walDir !== null },
+      policy,
+      clock: new SystemClock(),
+      wallClock: Date.now,
+      random: new SystemRandom(),
       logger,
-      start: (start) => startOnce({ ...parts, ...start }),
-      setAside: isSelfManaged ? (isKept) => emptyDirectory(config, logger, isKept) : null,
-      onRejoined,
-      onFailure,
+      network,
+      waiting,
+      folders: dataFolders(config, logger),
+      firstRevision: hooks.firstRevision ?? (() => 1),
+      async open(resources, signal) {
+        if (selfManagement) await waiting.openProbes();
+        const advertised = selfManagement ? await network.advertise(waiting, signal) : config;
+        const shared = { ...hooks, ...ports, resources, waiting, network };
+        return openSite({ ...shared, config: { ...advertised, selfManagement } }, signal);
+      },
+      onRestarted: () => hooks.onRejoined?.(),
+      onFailure: hooks.onFailure,
     },
     hooks.signal,
-    config.forceNewCluster ? 'flag' : null,
   );
   return {
-    ...life.current,
+    ...lifecycle.current,
     get member() {
-      return life.current.member;
+      return lifecycle.current.member;
     },
     get budget() {
-      return life.current.budget;
+      return lifecycle.current.budget;
     },
     get tables() {
-      return life.current.tables;
+      return lifecycle.current.tables;
     },
     get ready() {
-      return life.current.ready;
+      return lifecycle.current.ready;
     },
-    metrics: () => life.current.metrics(),
-    reaches: (peer) => life.current.reaches(peer),
-    reopenFiles: () => life.current.reopenFiles(),
-    stop: () => life.stop(),
+    metrics: () => lifecycle.current.metrics(),
+    reaches: (peer) => lifecycle.current.reaches(peer),
+    reopenFiles: () => lifecycle.current.reopenFiles(),
+    stop: () => lifecycle.stop(),
   };
 }
 
-/** A replica that has kept data must never bootstrap an empty cluster in their place. */
-async function emptyDirectory(config: ServerConfig, logger: Logger, isKept: boolean) {
-  const { dataDir } = config;
-  if (!isKept) return setAside(config, false);
-  const former = await storedIdentity(dataDir).catch(() => null);
-  const writeFile = (name: string, content: Buffer) =>
-    replaceFile(join(dataDir, name), (file) => file.writeFile(content));
-  await recordSeenCluster({ writeFile }, former?.clusterId ?? 0n);
-  await keepOtherCluster(config);
-  await setAside(config, true);
-  logger.warn({ path: join(dataDir, SET_ASIDE) }, 'set the data aside');
-}
-
-async function startOnce(
-  parts: Omit<Startup, 'clientTls' | 'peerTls' | 'resources' | 'waiting'>,
-): Promise<Server> {
-  const { config, logger } = parts;
-  const resources = new Resources();
-  try {
-    parts.signal?.throwIfAborted();
-    const clientTls = await openClientTls(config, logger.child(API));
-    const peerTls = await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT));
-    parts.onKeysRead?.();
-    const waiting = new Waiting({ ...parts, clientTls, peerTls });
-    resources.add(() => waiting.closeProbes());
-    return await start({ ...parts, clientTls, peerTls, resources, waiting });
-  } catch (thrown) {
-    await resources.close().catch((error: unknown) => {
-      logger.error({ err: asError(error) }, 'failed to clean up after a failed start');
-    });
-    throw thrown;
-  }
-}
-
-/**
- * Each step needs the results of those before it. A stop closes in the reverse order: clients,
- * peers, member, data.
- */
-async function start(given: Startup): Promise<Server> {
-  const { resources, signal } = given;
-  // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
-  const { backups, backupKeyFile } = given.config;
-  if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
-  await requireFreePorts(given.config, signal);
-  const startup = await withReplica(given);
-  const onFailure = (thrown: unknown) => replaceIfUnusable(thrown, startup);
-  if (startup.refusal) await onFailure(startup.refusal);
-  const data = await openData(startup).catch(onFailure);
-  const running = await startMember(startup, data).catch(onFailure);
-  const { member, peers, peerUrls } = running;
-  const { services, ready, metrics, urls } = await serveClients(startup, data, running);
-  resources.add(() => member.handOver());
-  resources.add(() => services.health.setServing(false));
-  signal?.throwIfAborted();
-
-  let stopping: Promise<void> | null = null;
+async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Served>> {
+  const { config, logger, resources } = startup;
+  const { restoreFrom, backups, backupKeyFile } = config;
+  const directory = await openDirectory(config, logger, signal);
+  resources.add(() => directory.close());
+  await removeDownload(config.dataDir);
+  const { disk } = directory;
+  const mayRestore = restoreFrom === null ? backups !== null : restoreFrom !== NO_RESTORE;
+  const openStore = (location: string) => openBackupStore(location, backupKeyFile, signal);
+  const source = { config, disk, clock: new SystemClock(), logger, openStore, signal };
   return {
-    member,
-    tables: services.tables,
-    budget: running.budget,
-    ...urls,
-    peerUrls,
-    ready,
-    metrics,
-    reaches: (peer) => peers.meters.of(peer).isActive,
-    reopenFiles: () => data.audit?.reopen(),
-    stop: () => (stopping ??= resources.close()),
+    disk,
+    peerURLs: urlsOf(config.initialAdvertisePeerUrls).sort(),
+    restorer: () => (mayRestore ? new RestoreSource(source) : null),
+    prepare: (identity, hasData) => prepareMember(startup, directory, identity, hasData),
   };
+}
+
+/** Removes garbage if the disk is full, waits for free disk space, and opens the data directory. */
+async function openDirectory(
+  config: ServerConfig,
+  logger: Logger,
+  signal: AbortSignal,
+): ReturnType<typeof openDataDirectory> {
+  const { dataDir, walDir, unsafeNoFsync } = config;
+  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
+  for (const path of directoriesOf(config)) {
+    await waitForDiskSpace(path, logger, signal, makeRoom);
+  }
+  const { bufferScale } = heapLimits();
+  return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync, bufferScale });
 }

@@ -4,6 +4,7 @@ import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
+import type { WaitingPorts } from '../lifecycle/ports.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
@@ -30,7 +31,7 @@ export interface Ports {
  * gRPC, so that clients choose another endpoint. Each `open` may be repeated, and throws
  * ListenError.
  */
-export class Waiting {
+export class Waiting implements WaitingPorts {
   #reason = STARTING;
   #reportAt = performance.now() + FIRST_REPORT_MS;
   #probes: OpenListener | undefined;
@@ -38,8 +39,9 @@ export class Waiting {
 
   constructor(private readonly ports: Ports) {}
 
-  report(reason: string): void {
+  async report(reason: string): Promise<void> {
     this.#reason = reason;
+    await this.openProbes();
     if (performance.now() < this.#reportAt) return;
     this.#reportAt = performance.now() + REPORT_INTERVAL_MS;
     this.ports.logger.warn({ reason }, 'waiting to join a cluster');
@@ -59,10 +61,13 @@ export class Waiting {
 
   async closeProbes(): Promise<void> {
     await this.#probes?.close(0);
+    this.#probes = undefined;
+    this.#reason = STARTING;
   }
 
   async openPeerPort(describe: () => Replica): Promise<void> {
     const { config, peerTls } = this.ports;
+    await this.openProbes();
     this.#peerPort ??= await startJoiningMemberServer(this.ports, {
       listenUrls: urlsOf(config.listenPeerUrls),
       tls: peerTls?.server ?? null,
@@ -74,5 +79,6 @@ export class Waiting {
   async closePeerPort(): Promise<void> {
     this.#reason = STARTING;
     await this.#peerPort?.close();
+    this.#peerPort = undefined;
   }
 }

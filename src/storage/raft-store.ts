@@ -11,7 +11,6 @@ import {
   type SnapshotMarker,
 } from '../raft/messages.js';
 import type { Change, Loaded, RaftStore } from '../raft/ports.js';
-import type { Timeline } from '../raft/timeline.js';
 import { KnownMembers, LogState, type Member, TermHistory } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { readJsonFile, seal, unseal, writeJsonFile } from './checksums.js';
@@ -250,11 +249,11 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /** The id is 0 until `saveTimeline` is called. */
-  get timeline(): Pick<Timeline, 'id' | 'origin'> {
+  get timeline(): { readonly id: bigint; readonly origin: bigint } {
     return { id: this.#state.timelineId, origin: this.#state.timelineOrigin };
   }
 
-  saveTimeline({ id, origin }: Pick<Timeline, 'id' | 'origin'>): Promise<void> {
+  saveTimeline({ id, origin }: RaftStoreOnDisk['timeline']): Promise<void> {
     this.#state = { ...this.#state, timelineId: id, timelineOrigin: origin };
     return this.#enqueue({});
   }

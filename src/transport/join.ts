@@ -9,7 +9,6 @@ import { callOnce, describeCluster } from './transport.js';
 
 /* Both ends of the service in proto/join.proto. */
 
-export const DESCRIBE_TIMEOUT_MS = 2_000;
 /** Longer than a membership change takes with the default timeouts. */
 export const ADMIT_TIMEOUT_MS = 10_000;
 /** The answer to DescribeCluster of a process without data. All releases use this text. */
@@ -48,13 +47,14 @@ export function joinMethods(
 }
 
 /** Rejects with the reason if there is no valid response. */
-export async function describeReplica(
+async function describeReplica(
   url: string,
   security: PeerSecurity,
+  timeoutMs: number,
   signal: AbortSignal,
 ): Promise<Replica> {
   const { path, request, response } = JoinService.DescribeReplica;
-  const call = { path, request: request.encode({}), timeoutMs: DESCRIBE_TIMEOUT_MS };
+  const call = { path, request: request.encode({}), timeoutMs };
   const replica = response.decode(await callOnce(url, security, call, signal));
   if (replica.id === 0n || replica.peerURLs.length === 0) {
     throw new Error('the response has no id or no peer URL');
@@ -62,28 +62,27 @@ export async function describeReplica(
   return replica;
 }
 
-/** Whether `describeReplica` has failed because it has reached a member of a static cluster. */
-export function lacksJoinService(thrown: unknown): boolean {
-  return thrown instanceof CallError && thrown.code === Status.UNIMPLEMENTED;
-}
-
-/** The answer of a member that has data, also one without the service Join. Rejects otherwise. */
-export async function describeMemberAt(url: string, security: PeerSecurity): Promise<Replica> {
-  const cluster = await describeCluster(url, security, DESCRIBE_TIMEOUT_MS);
+/** The answer of a member that has data, even one without the service Join. */
+async function describeMember(...call: Parameters<typeof describeCluster>): Promise<Replica> {
+  const cluster = await describeCluster(...call);
   const own = cluster.members.find(({ id }) => id === cluster.memberId);
   if (own === undefined) throw new Error('it does not belong to the cluster that it describes');
   return Replica.decode(Replica.encode({ id: own.id, peerURLs: own.peerURLs, cluster }));
 }
 
-/** A member of a static cluster has the service Join only while it waits without data. */
-export function describeStaticMember(
-  url: string,
-  security: PeerSecurity,
-  signal: AbortSignal,
-): Promise<Replica> {
-  return describeMemberAt(url, security).catch((thrown: unknown) => {
+/** Asks a replica. While a static cluster changes over to `--join`, some lack the service Join. */
+export function askReplica(...call: Parameters<typeof describeReplica>): Promise<Replica> {
+  return describeReplica(...call).catch((thrown: unknown) => {
+    if (!(thrown instanceof CallError) || thrown.code !== Status.UNIMPLEMENTED) throw thrown;
+    return describeMember(...call);
+  });
+}
+
+/** Asks a member of a static cluster, which has the service Join only while it has no data. */
+export function askStaticMember(...call: Parameters<typeof describeReplica>): Promise<Replica> {
+  return describeMember(...call).catch((thrown: unknown) => {
     if (asError(thrown).message !== NO_CLUSTER_YET) throw thrown;
-    return describeReplica(url, security, signal).catch(() => Promise.reject(asError(thrown)));
+    return describeReplica(...call).catch(() => Promise.reject(asError(thrown)));
   });
 }
 

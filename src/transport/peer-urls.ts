@@ -1,13 +1,3 @@
-import type { MemberId } from '../raft/messages.js';
-import type { PeerAddress } from '../raft/ports.js';
-
-/** The peer URLs of members. */
-export type PeerUrls = ReadonlyMap<MemberId, readonly string[]>;
-
-export function urlsById(members: readonly PeerAddress[]): PeerUrls {
-  return new Map(members.map(({ id, peerURLs }) => [id, peerURLs]));
-}
-
 /**
  * The peer URLs that a member can connect to: `http://host:port`, https, `unix://path` or unixs.
  */

@@ -8,20 +8,13 @@ import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { MemberId } from '../raft/messages.js';
-import type { Incarnation, PeerCallHandler, PeerHandler } from '../raft/ports.js';
+import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
-import {
-  FORGOTTEN,
-  type IntroducedMember,
-  introductionTo,
-  mismatchOf,
-  REPLACED,
-  staleIncarnationOf,
-} from './introduction.js';
+import type { Handshake } from './handshake.js';
 import { receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
@@ -37,24 +30,16 @@ const QUIET_FAILURES = 4;
  */
 const KEEPALIVE_MS = 2_000;
 
-/** etcd's text. A member that gets it from another member of its cluster stops. */
-export const REMOVED = 'the member has been permanently removed from the cluster';
-
-export interface PeerOptions extends IntroducedMember, PeerSecurity {
+export interface PeerOptions extends PeerSecurity {
+  readonly memberId: MemberId;
+  readonly handshake: Handshake;
   readonly logger: Logger;
-  /** Called when a peer responds that this member was removed from the cluster. */
-  readonly onRemoved?: () => void;
-  /** Called when the member at `url` responds that its timeline descends from that of this one. */
-  readonly onReplaced?: (url: string) => void;
   /** Whether the cluster knows that this peer may not run. Its absence is then no warning. */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
 
 /** Answers the requests of peers. */
-export interface RequestHandler {
-  readonly handler: PeerHandler & PeerCallHandler;
-  readonly isRemoved: (id: MemberId) => boolean;
-}
+export type RequestHandler = PeerHandler & PeerCallHandler;
 
 type Methods = {
   readonly [N in RpcName]: (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
@@ -141,7 +126,7 @@ export class Peer {
   ): Promise<Rpcs[N]['reply'] | null> {
     while (line.stream === null && line.isConnecting) await this.#changed.wait();
     if (line.stream) return line.stream.call(name, args);
-    this.onFailure('not connected');
+    this.onFailure();
     return null;
   }
 
@@ -156,22 +141,15 @@ export class Peer {
     this.#begin(stream, introduction);
   }
 
-  /**
-   * Resolves to the published incarnation of this peer if `caller` is another one, and the
-   * published one still answers on its connection. The caller then runs on a copy of its data.
-   */
-  async findOriginal(caller: Incarnation | undefined): Promise<Incarnation | undefined> {
-    const { memberId: originId, incarnations } = this.options;
+  /** Whether the process with this incarnation ID still answers on its connection. */
+  async isRunning(incarnationId: bigint): Promise<boolean> {
     const { stream } = this.#messages;
-    const published = incarnations.latestOf(this.id);
-    if (!stream || !published || published.id === caller?.id) return undefined;
-    if (this.#incarnationIds.get(stream) !== published.id) return undefined;
+    if (!stream || this.#incarnationIds.get(stream) !== incarnationId) return false;
     const reply = stream.call('callPeer', {
-      originId,
+      originId: this.options.memberId,
       request: { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } },
     });
-    const isAlive = await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })]);
-    return isAlive ? published : undefined;
+    return (await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })])) !== null;
   }
 
   /** Both ends have introduced themselves. */
@@ -204,9 +182,8 @@ export class Peer {
   }
 
   /** A request got no reply. */
-  onFailure(reason: string): void {
+  onFailure(): void {
     this.meter.sentFailures++;
-    if (reason === REMOVED) this.options.onRemoved?.();
   }
 
   onMalformed(reason: string): void {
@@ -225,7 +202,8 @@ export class Peer {
   async answer(request: PeerMessage['request']): Promise<PeerMessage['response']> {
     const requests = this.requests();
     if (!requests) return failure('the member is starting');
-    if (requests.isRemoved(this.id)) return failure(REMOVED);
+    const refusal = this.options.handshake.checkRequest(this.id);
+    if (refusal !== null) return failure(refusal);
     if (!request) return failure('this version does not know the request');
     try {
       const { case: name, value } = request;
@@ -236,7 +214,7 @@ export class Peer {
           `member ${formatId(this.id)} sends a request of ${formatId(sender)}`,
         );
       }
-      const reply = await handle(requests.handler, name, args);
+      const reply = await handle(requests, name, args);
       return reply ? responseOf(name, reply) : failure('the member does not reply');
     } catch (thrown) {
       if (thrown instanceof MalformedMessageError) throw thrown;
@@ -290,22 +268,20 @@ export class Peer {
       const onMessage = (bytes: Buffer): void => stream.onMessage(bytes);
       const call = client.stream(RaftService.Stream.path, { onMessage, onEnd });
       const stream = new PeerStream(call, (introduction) => {
-        const refusal =
-          mismatchOf(introduction, options) ?? staleIncarnationOf(introduction, options);
+        const refusal = options.handshake.checkAnswer(introduction);
         if (refusal) return stream.close(refusal);
         wasOpen = true;
         line.isConnecting = false;
         line.own = stream;
         this.#begin(stream, introduction);
       });
-      stream.introduce(introductionTo(id, line.isForEntries, options));
+      stream.introduce(options.handshake.introduce(id, line.isForEntries));
     });
     line.own?.onEnd(status.message);
     client.close();
-    if (status.message === REMOVED) options.onRemoved?.();
-    if (status.message === REPLACED) options.onReplaced?.(url);
-    if (status.message === FORGOTTEN) options.incarnations.onForgottenBy(id);
-    if (!wasOpen) throw new RejectedError(status.message);
+    if (wasOpen) return;
+    options.handshake.onRefused(id, status.message);
+    throw new RejectedError(status.message);
   }
 
   #onUnconnected(url: string, error: Error, unexpected: number): void {

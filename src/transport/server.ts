@@ -1,16 +1,13 @@
 import type { Socket } from 'node:net';
-import { type PeerCertificate, TLSSocket } from 'node:tls';
+import { TLSSocket } from 'node:tls';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
-import { formatId } from '../lib/ids.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
 import { ConnectionBudget } from '../net/connection-budget.js';
 import { DisconnectedError } from '../net/handshake.js';
 import { MemoryBudget } from '../net/memory-budget.js';
 import { remoteAddressOf } from '../net/peer-address.js';
-import type { MemberId } from '../raft/messages.js';
-import { canBelieve } from '../raft/timeline.js';
 import {
   type ClusterDescription,
   type Introduction,
@@ -22,15 +19,9 @@ import { openListeners, TlsAcceptor } from '../tls/listeners.js';
 import { peerCertificateOf } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import {
-  introductionTo,
-  mismatchOf,
-  refuseIfForgotten,
-  staleIncarnationOf,
-} from './introduction.js';
 import { type JoinHandler, joinMethods, NO_CLUSTER_YET } from './join.js';
-import { type PeerOptions, REMOVED, type RequestHandler } from './peer.js';
-import { hostOf, PEER_URL, type PeerUrls } from './peer-urls.js';
+import type { PeerOptions, RequestHandler } from './peer.js';
+import { hostOf, PEER_URL } from './peer-urls.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
 
@@ -50,14 +41,8 @@ export interface PeerPortOptions {
   readonly describeCluster?: () => ClusterDescription | null;
 }
 
-export interface PeerServerOptions extends PeerPortOptions, RequestHandler {
-  /** The members that this member knows. */
-  readonly members: () => PeerUrls;
-  /**
-   * Asks the peers for the current members, because this member may lag behind. Null when no peer
-   * answers.
-   */
-  readonly currentMembers: () => Promise<PeerUrls | null>;
+export interface PeerServerOptions extends PeerPortOptions {
+  readonly handler: RequestHandler;
 }
 
 export interface PeerServer {
@@ -76,15 +61,6 @@ const KEEPALIVE_MS = 10_000;
  * until an operator has helped it.
  */
 const QUIET_MS = 600_000;
-/** Callers that are not members must not cause more requests to the peers than one in this time. */
-const ASK_INTERVAL_MS = 1_000;
-
-const REMOVED_IN_SOME_TIMELINE = 'the member was removed, but perhaps in another timeline';
-
-const ALREADY_RUNS: CallStatus = {
-  code: Status.PERMISSION_DENIED,
-  message: 'the member already runs in another process, and the caller has a copy of its data',
-};
 
 const CERTIFICATE_REMEDY =
   'give it a server certificate for the host of its peer URL, ' +
@@ -95,7 +71,7 @@ export function startPeerServer(
   transport: GrpcTransport,
   options: PeerServerOptions,
 ): Promise<PeerServer> {
-  transport.serve(options);
+  transport.serve(options.handler);
   return openPeerPort(transport.options, options, (logRejection) => [
     [RaftService.Stream.path, streamHandler(transport, options, logRejection)],
   ]);
@@ -193,41 +169,28 @@ async function openPeerPort(
  */
 function streamHandler(
   transport: GrpcTransport,
-  options: PeerServerOptions,
+  { tls }: PeerServerOptions,
   onRejected: OnRejected,
 ): StreamHandler {
-  const check = callerCheck(options);
   return (call, context) => {
-    const { peerAddress, peerCertificate = null } = context;
+    const { peerAddress, peerCertificate } = context;
     const onIntroduction = async (introduction: Introduction): Promise<void> => {
-      const { fromId, isForEntries, timeline, incarnation } = introduction;
-      const refusal =
-        mismatchOf(introduction, transport.options) ??
-        refuseIfForgotten(introduction, transport.options) ??
-        (await check(fromId, peerCertificate));
-      const original = refusal ? undefined : await transport.findOriginal(fromId, incarnation);
+      const { fromId } = introduction;
+      const answer = await transport.options.handshake.answer(introduction, {
+        checkCertificate: (peerURLs) => {
+          const reason = peerCertificate && tls?.checkMember(peerCertificate, hostsOf(peerURLs));
+          return reason ? `${reason}; ${CERTIFICATE_REMEDY}` : null;
+        },
+        isRunning: (incarnationId) => transport.isRunning(fromId, incarnationId),
+      });
       if (stream.isOver) return;
-      // Contains the known start of the caller, which the next line may change.
-      const own = introductionTo(fromId, isForEntries, transport.options);
-      if (original && incarnation) {
-        // A caller stops when a peer knows another incarnation of it with the same number.
-        stream.introduce({ ...own, knownIncarnation: { ...incarnation, id: original.id } });
-        onRejected(peerAddress, ALREADY_RUNS.message);
-        return stream.close(ALREADY_RUNS);
+      if (answer.introduction) stream.introduce(answer.introduction);
+      if (answer.refusal) {
+        onRejected(peerAddress, answer.refusal.message);
+        return stream.close(answer.refusal);
       }
-      const rejection = refusal ?? staleIncarnationOf(introduction, transport.options);
-      if (!refusal) stream.introduce(own);
-      if (!rejection) {
-        context.budget.onAuthenticated('');
-        return transport.peerOf(fromId).accept(stream, introduction);
-      }
-      onRejected(peerAddress, rejection.message);
-      // The caller would stop, and learns neither the timeline nor the leader of this member.
-      const { incarnations } = transport.options;
-      const isCertain =
-        timeline && canBelieve(timeline, incarnations.timeline) && incarnations.hasLeader;
-      const isDoubtful = rejection.message === REMOVED && !isCertain;
-      stream.close(isDoubtful ? { ...rejection, message: REMOVED_IN_SOME_TIMELINE } : rejection);
+      context.budget.onAuthenticated('');
+      transport.peerOf(fromId).accept(stream, introduction);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));
     return {
@@ -270,35 +233,4 @@ function describeService(
 
 function hostsOf(peerURLs: readonly string[]): string[] {
   return peerURLs.filter((url) => PEER_URL.test(url)).map(hostOf);
-}
-
-/**
- * Returns a function that resolves to the reason why a caller is not the member that it claims to
- * be, or to null.
- */
-function callerCheck({ members, currentMembers, isRemoved, tls }: PeerServerOptions) {
-  let askedAt = -Infinity;
-  let answer: Promise<PeerUrls | null> = Promise.resolve(null);
-  const check = (
-    id: MemberId,
-    certificate: PeerCertificate | null,
-    known: PeerUrls,
-  ): string | null => {
-    if (isRemoved(id)) return REMOVED;
-    const urls = known.get(id);
-    if (!urls) return `member ${formatId(id)} does not belong to this cluster`;
-    const reason = certificate && tls ? tls.checkMember(certificate, hostsOf(urls)) : null;
-    return reason && `not member ${formatId(id)}: ${reason}; ${CERTIFICATE_REMEDY}`;
-  };
-  return async (id: MemberId, certificate: PeerCertificate | null): Promise<CallStatus | null> => {
-    let message = check(id, certificate, members());
-    if (message === null) return null;
-    if (performance.now() - askedAt >= ASK_INTERVAL_MS) {
-      askedAt = performance.now();
-      answer = currentMembers();
-    }
-    const current = await answer;
-    if (current) message = check(id, certificate, current);
-    return message === null ? null : { code: Status.PERMISSION_DENIED, message };
-  };
 }

@@ -40,7 +40,7 @@ interface StreamPeer {
   /** The peer has sent a malformed request or response, and the stream is closed. */
   onMalformed(reason: string): void;
   /** A request got no reply. */
-  onFailure(reason: string): void;
+  onFailure(): void;
   /** The stream has ended. Called once. */
   onEnd(stream: PeerStream, reason: string): void;
 }
@@ -101,7 +101,7 @@ export class PeerStream {
     const number = ++this.#lastNumber;
     const bytes = encodeArgs(name, args, number);
     if (this.isOver || !this.#sent.add(bytes.length)) {
-      this.#peer?.onFailure('too many requests have no response');
+      this.#peer?.onFailure();
       return Promise.resolve(null);
     }
     return new Promise((resolve) => {
@@ -178,7 +178,7 @@ export class PeerStream {
     }
     const reply = response?.case === 'failure' ? null : receivedReply(request.name, response);
     if (reply && 'term' in reply) checkTerm(reply.term, request.term);
-    if (response?.case === 'failure') peer.onFailure(response.value);
+    if (response?.case === 'failure') peer.onFailure();
     this.#open.delete(number);
     this.#sent.remove(request.sizeBytes);
     request.settle(reply);

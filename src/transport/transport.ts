@@ -3,7 +3,7 @@ import { GrpcClient } from '../http2/client.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 import type { MemberId } from '../raft/messages.js';
-import type { Incarnation, PeerAddress, PeerClient, Transport } from '../raft/ports.js';
+import type { PeerAddress, PeerClient, Transport } from '../raft/ports.js';
 import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
 import { dial, type PeerSecurity } from './dial.js';
 import type { RpcName, Rpcs } from './messages.js';
@@ -58,9 +58,9 @@ export class GrpcTransport implements Transport, PeerClient {
     return this.#peers.get(id) ?? this.#setPeer(id, []);
   }
 
-  /** See `Peer.findOriginal`. */
-  async findOriginal(id: MemberId, caller?: Incarnation): Promise<Incarnation | undefined> {
-    return this.#peers.get(id)?.findOriginal(caller);
+  /** See `Peer.isRunning`. */
+  async isRunning(id: MemberId, incarnationId: bigint): Promise<boolean> {
+    return this.#peers.get(id)?.isRunning(incarnationId) ?? false;
   }
 
   #setPeer(id: MemberId, urls: readonly string[]): Peer {
@@ -131,10 +131,11 @@ export async function describeCluster(
   url: string,
   security: PeerSecurity,
   timeoutMs: number,
+  signal?: AbortSignal,
 ): Promise<ClusterDescription> {
   const { path, request, response } = RaftService.DescribeCluster;
   const call = { path, request: request.encode({}), timeoutMs };
-  const description = response.decode(await callOnce(url, security, call));
+  const description = response.decode(await callOnce(url, security, call, signal));
   if (description.members.some(({ id }) => id === 0n)) {
     throw new Error('the response names a member with id 0');
   }

@@ -2,7 +2,7 @@
 import { type BackupMember, ScheduledBackups } from '../../src/backup/schedule.js';
 import type { BackupStore } from '../../src/backup/stores/store.js';
 import type { BackupPlan } from '../../src/config/backups.js';
-import { raisedRevision } from '../../src/kv/raise-revision.js';
+import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';

@@ -6,8 +6,8 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { backupChunks } from '../../src/backup/format/writer.js';
 import { RestoreSource } from '../../src/backup/restore/source.js';
-import { decide } from '../../src/bootstrap/decide.js';
-import { NO_ANSWER } from '../../src/bootstrap/survey.js';
+import { decide } from '../../src/lifecycle/decide.js';
+import { NO_ANSWER } from '../../src/lifecycle/survey.js';
 import { loadState } from '../../src/kv/load.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { kvDatabase } from '../../src/storage/disk.js';
@@ -63,10 +63,11 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
     });
     const decisions = answers.map((own) => {
       const others = answers.filter((answer) => answer !== own);
-      const known = { withOwnId: [], gaps: [], recent: [], hasSeenOffer: true };
+      const bootstrap = { members: MEMBERS, memberId: own.id, clusterId: 7n };
       return decide(
-        { ...known, own, answers: others, seenCluster: null },
-        { kind: 'static', state: 'new', members: MEMBERS, memberId: own.id, clusterId: 7n },
+        { name: 'joining', own, recent: [], hasSeenOffer: true, seenCluster: null },
+        { answers: others, discovered: others, withOwnId: [], gaps: [] },
+        { kind: 'static', state: 'new', bootstrap },
       );
     });
     const acting = decisions.filter(({ kind }) => kind !== 'wait');

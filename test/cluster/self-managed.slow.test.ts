@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
-import { existsSync } from 'node:fs';
+import { existsSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
+import { raftkv } from '../cli/raftkv.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { callOnce } from './harness.js';
@@ -144,5 +145,33 @@ scenario(
     });
     await replicas.hasVoters(3);
     await clients.verify();
+  },
+);
+
+scenario(
+  'a replica warns of members that its --join lacks, and reads --join and --voters again',
+  ['--heartbeat-interval=50', '--election-timeout=400'],
+  async (replicas) => {
+    const [first] = (await replicas.create(1)) as Three;
+    const file = join(replicas.directory, 'first.yaml');
+    const configure = (voters: number) => {
+      const addresses = replicas.all.map(({ address }) => address).join();
+      writeFileSync(file, `join: "${addresses}"\nvoters: ${voters}\n`);
+    };
+    configure(1);
+    first.start([`--config-file=${file}`, `--listen-peer-urls=${first.peerUrl}`]);
+    await first.ready();
+    await replicas.add(2);
+    const warns = async () => {
+      const { stdout } = await raftkv(['status', `--endpoints=127.0.0.1:${first.clientPort}`]);
+      return stdout.includes('r1: its --join does not show r2');
+    };
+    await first.until('warns', warns);
+
+    writeFileSync(file, 'join: [');
+    await first.logs(/failed to reload --join and --voters/);
+    configure(3);
+    await replicas.hasVoters(3);
+    await first.until('warns no more', async () => !(await warns()));
   },
 );

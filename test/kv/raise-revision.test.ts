@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { raisedRevision } from '../../src/kv/raise-revision.js';
+import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
 
 const NOW = Date.UTC(2027, 0, 1);

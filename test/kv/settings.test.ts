@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { emptyStateAt } from '../../src/kv/load.js';
 import { MemberTable } from '../../src/kv/members.js';
+import { readTimeline } from '../../src/kv/timeline.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 
 /** Members with the ids 1, 2, ... that have not started yet. */
@@ -9,7 +11,7 @@ function clusterOf(voters: number, learners = 0) {
   const records = Array.from({ length: voters + learners }, (_, place) =>
     record({ id: BigInt(place + 1), isLearner: place >= voters, commandVersion: 4 }),
   );
-  const table = new MemberTable(records, 4);
+  const table = new MemberTable(records, 4, readTimeline(emptyStateAt(1)));
   let number = 0;
   const start = (id: number, fields: Partial<Member>) => {
     const incarnation = { number: ++number, id: 1n };

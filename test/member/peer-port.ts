@@ -5,14 +5,13 @@ import type { Transport } from '../../src/raft/ports.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../src/rpc/handlers.js';
 import { dial } from '../../src/transport/dial.js';
-import { introductionTo } from '../../src/transport/introduction.js';
 import { encodeArgs, type RpcName, type Rpcs } from '../../src/transport/messages.js';
 import { startPeerServer } from '../../src/transport/server.js';
 import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { campaign } from '../raft/support/node-control.js';
 import type { Cleanup } from '../storage/fixtures.js';
-import { ANY_INCARNATION, CLUSTER, knowing } from '../transport/member.js';
+import { knowing, testHandshake } from '../transport/member.js';
 import { until } from '../until.js';
 import { agreeingPeers, memberHome, peers } from './support.js';
 
@@ -55,8 +54,8 @@ export class RawPeer {
   }
 
   async introduce(isForEntries = false): Promise<this> {
-    const own = { clusterId: CLUSTER, memberId: this.id, incarnations: ANY_INCARNATION };
-    this.send(PeerMessage.encode({ introduction: introductionTo(MEMBER, isForEntries, own) }));
+    const introduction = testHandshake(this.id).introduce(MEMBER, isForEntries);
+    this.send(PeerMessage.encode({ introduction }));
     await this.#responseTo(0);
     return this;
   }
@@ -88,12 +87,8 @@ export class RawPeer {
 export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower') {
   const lines: LogLine[] = [];
   const logger = recordingLogger(lines);
-  const grpc = new GrpcTransport({
-    clusterId: CLUSTER,
-    memberId: MEMBER,
-    incarnations: ANY_INCARNATION,
-    logger,
-  });
+  const handshake = testHandshake(MEMBER, {}, () => knowing(HONEST, HOSTILE));
+  const grpc = new GrpcTransport({ memberId: MEMBER, handshake, logger });
   const honest = role === 'leader' ? agreeingPeers : peers();
   const via = (peer: bigint): Transport => (peer === HOSTILE ? grpc : honest);
   const transport: Transport = {
@@ -112,9 +107,6 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
   const server = await startPeerServer(grpc, {
     listenUrls: ['http://127.0.0.1:0'],
     handler: member.peerHandler,
-    isRemoved: () => false,
-    members: knowing(HONEST, HOSTILE).members,
-    currentMembers: () => Promise.resolve(null),
   });
   t.after(() => {
     grpc.close();

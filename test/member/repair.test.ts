@@ -10,15 +10,11 @@ import {
   encodeCommand,
 } from '../../src/kv/commands.js';
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
-import { raisedRevision } from '../../src/kv/raise-revision.js';
+import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import { planRepair } from '../../src/member/membership/lost-majority.js';
-import {
-  markFlagAsUsed,
-  repairIfDue,
-  type RepairTrigger,
-} from '../../src/member/membership/repair.js';
+import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../src/lifecycle/repair.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
@@ -59,13 +55,14 @@ const PARENT = 0x77n;
 const NOW = Date.UTC(2027, 0, 1);
 const RAISED = raisedRevision(0, NOW, silentLogger);
 
-const repair = (disk: Disk, trigger: RepairTrigger | null, newId = NEW) =>
+const repair = (disk: Disk, trigger: RepairTrigger | null, newId = NEW, hasFlag = false) =>
   repairIfDue(trigger, {
+    hasFlag,
     disk,
     logger: silentLogger,
     newId,
     wallClock: () => NOW,
-    describeCluster: () => Promise.reject(new Error('no answer')),
+    describe: () => Promise.reject(new Error('no answer')),
   });
 
 /**
@@ -207,6 +204,8 @@ test('a repair ends any change of the members that the log ends with', async () 
 test('the flag acts once, and again after a start without it', async () => {
   await withMember(async (disk) => {
     await repair(disk, 'flag');
+    // A restart within the process, for example at a new address, is no start without the flag.
+    await repair(disk, null, 0xeen, true);
     await repair(disk, 'flag', 0xeen);
     await repair(disk, null, 0xeen);
     assert.deepEqual(await stateOf(disk), REPAIRED);

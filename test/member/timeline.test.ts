@@ -4,14 +4,19 @@ import { join } from 'node:path';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Incarnation } from '../../src/raft/ports.js';
-import { areDifferent, canBelieve, type Timeline } from '../../src/raft/timeline.js';
+import { relate, type Timeline } from '../../src/member/identity/cluster-identity.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
-import { lead, LONG_ELECTION_TIMEOUT, memberHome, peers, startLeader } from './support.js';
+import {
+  acceptsPeer,
+  lead,
+  LONG_ELECTION_TIMEOUT,
+  memberHome,
+  peers,
+  startLeader,
+} from './support.js';
 
 const THREE = [1n, 2n, 3n];
-const PEER: Incarnation = { number: 1, id: 5n };
-const LATER: Incarnation = { number: 99, id: 99n };
+const LATER = { knownIncarnation: { number: 99, id: 99n } };
 
 const timeline = (id: bigint, origin = 0n): Timeline => ({
   id,
@@ -24,24 +29,23 @@ const OPEN: Timeline = { id: 0n, origin: 0n, isOpen: true, ancestors: [] };
 const setTimeline = (id: bigint): Buffer =>
   encodeCommand(CommandKind.setTimeline, 1, 1, SetTimeline.encode({ id }));
 
-test('which timelines differ, and whose word can stop a member', () => {
-  for (const [what, own, peer, isDifferent, isBelieved] of [
-    ['the same', timeline(1n), timeline(1n), false, true],
-    ['bootstrapped twice', timeline(1n), timeline(2n), true, false],
-    ['restored twice', timeline(1n, 7n), timeline(2n, 7n), true, false],
-    ['an empty member', OPEN, timeline(1n, 7n), false, true],
-    ['an empty peer', timeline(1n), OPEN, false, false],
-    ['just restored, and an old peer', timeline(0n, 7n), timeline(1n), true, false],
-    ['just restored, and a peer without an id', timeline(0n, 7n), timeline(0n), true, false],
-    ['restored from different files', timeline(0n, 7n), timeline(0n, 8n), true, false],
-    ['restored late, or again', timeline(0n, 7n), timeline(1n, 7n), false, false],
-    ['has not applied the id yet', timeline(0n), timeline(1n), false, true],
+test('relates the timelines of two members with the same cluster ID', () => {
+  for (const [what, own, peer, relation] of [
+    ['the same', timeline(1n), timeline(1n), 'same'],
+    ['bootstrapped twice', timeline(1n), timeline(2n), 'unrelated'],
+    ['restored twice', timeline(1n, 7n), timeline(2n, 7n), 'unrelated'],
+    ['an empty member', OPEN, timeline(1n, 7n), 'same'],
+    ['an empty peer', timeline(1n), OPEN, 'probablySame'],
+    ['just restored, and an old peer', timeline(0n, 7n), timeline(1n), 'unrelated'],
+    ['just restored, and a peer without an id', timeline(0n, 7n), timeline(0n), 'unrelated'],
+    ['restored from different files', timeline(0n, 7n), timeline(0n, 8n), 'unrelated'],
+    ['restored late, or again', timeline(0n, 7n), timeline(1n, 7n), 'probablySame'],
+    ['has not applied the id yet', timeline(0n), timeline(1n), 'same'],
+    ['repaired there', timeline(1n), { ...timeline(2n), ancestors: [1n] }, 'successor'],
+    ['repaired here', { ...timeline(2n), ancestors: [1n] }, timeline(1n), 'predecessor'],
   ] as const) {
-    assert.deepEqual(
-      [areDifferent(own, peer), areDifferent(peer, own), canBelieve(own, peer)],
-      [isDifferent, isDifferent, isBelieved],
-      what,
-    );
+    const related = relate({ clusterId: 7n, timeline: own }, { clusterId: 7n, timeline: peer });
+    assert.equal(related, relation, what);
   }
 });
 
@@ -64,7 +68,7 @@ test('the first id that is committed counts, not one that is only in the log', a
   await first.member.stop();
 
   const { member } = await home.start(peers(), LONG_ELECTION_TIMEOUT);
-  assert.equal(member.incarnations.onIntroduction(3n, PEER, undefined, timeline(22n)), true);
+  assert.equal(acceptsPeer(member, { fromId: 3n, timeline: timeline(22n) }), true);
   await lead(member, 3n, 2, 1, setTimeline(22n));
   await lead(member, 3n, 2, 2, setTimeline(33n));
   assert.equal(member.timelineId, 22n);
@@ -80,18 +84,17 @@ test('a member keeps its id without its key space, also if peers never start', a
 
 test('no peer stops a member that has a leader, and none of another timeline', async (t) => {
   const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
-  const own = member.incarnations.timeline;
-  assert.equal(member.incarnations.onIntroduction(2n, PEER, LATER, own), false);
-  member.onRemoved();
+  const own = member.identity.timeline;
+  assert.equal(acceptsPeer(member, LATER), false);
   await clock.sleep(2 * member.electionTimeoutMs);
   assert.deepEqual(failures, []);
   await member.stop();
 
   const { member: alone } = await home.start();
   for (const other of [timeline(own.id + 1n), timeline(0n), OPEN]) {
-    assert.equal(alone.incarnations.onIntroduction(2n, PEER, LATER, other), false);
+    assert.equal(acceptsPeer(alone, { ...LATER, timeline: other }), false);
     assert.equal(alone.isStopped, false);
   }
-  alone.incarnations.onIntroduction(2n, PEER, LATER, own);
+  acceptsPeer(alone, LATER);
   assert.equal(alone.isStopped, true);
 });

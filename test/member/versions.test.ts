@@ -22,7 +22,7 @@ import { LeaseCheckpoints } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { kvDatabase } from '../../src/storage/disk.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { introductionTo, mismatchOf } from '../../src/transport/introduction.js';
+import { testHandshake } from '../transport/member.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
@@ -104,7 +104,7 @@ test('a member that is too old for its cluster stops before the next command, an
     id: 1n,
     name: 'm1',
     commandVersion: NEXT,
-    incarnation: member.incarnations.own,
+    incarnation: member.identity.incarnation,
   });
   const { lastIndex } = member.consensus.log;
   Member.inspect(member).node.propose(
@@ -180,12 +180,10 @@ test('the backup of a stopped member applies no entry of an earlier command vers
   );
 });
 
-test('refuses a peer of 0.2.0, and advises an upgrade to 0.3.0', async (t) => {
-  const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
-  const peer = { clusterId: member.clusterId, memberId: 2n, incarnations: member.incarnations };
-  const introduction = introductionTo(1n, false, peer);
-  assert.equal(mismatchOf(introduction, member), null);
-  const refusal = mismatchOf({ ...introduction, skipsVersion1: false }, member);
+test('refuses a peer of 0.2.0, and advises an upgrade to 0.3.0', () => {
+  const introduction = testHandshake(2n).introduce(1n, false);
+  assert.equal(testHandshake(1n).checkAnswer(introduction), null);
+  const refusal = testHandshake(1n).checkAnswer({ ...introduction, skipsVersion1: false });
   assert.match(refusal?.message ?? '', /runs raftkv 0\.2\.0; upgrade all members to 0\.3\.0 first/);
 });
 

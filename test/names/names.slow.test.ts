@@ -117,6 +117,28 @@ scenario(
   },
 );
 
+scenario('the cluster goes on when all addresses change while it runs', '', async (t) => {
+  const hosts = [await sandbox.addHost(), await sandbox.addHost(), await sandbox.addHost()];
+  const addresses = hosts.map(({ address }) => address);
+  sandbox.dns.records.set('peers.test', addresses);
+  const start = replicas(t);
+  const flags = ['--join=peers.test:2380', '--listen-client-urls=http://0.0.0.0:2379'];
+  const members = hosts.map(({ enter }, i) => start(`m${i}`, flags, enter));
+  await Promise.all(members.map((member, i) => writes(member, `[${addresses[i]}]`)));
+
+  const changed = addresses.map((address) => address.replace('::1:', '::2:'));
+  for (const [i, { enter }] of hosts.entries()) {
+    const script = `ip address flush dev eth0 && ip address add ${changed[i]}/64 dev eth0 nodad`;
+    await run('nsenter', [...enter.slice(1), 'sh', '-c', script]);
+  }
+  sandbox.dns.records.set('peers.test', changed);
+  for (const [i, member] of members.entries()) {
+    await writes(member, `[${changed[i]}]`);
+    await member.logs(/changed the peer URLs of this member/);
+    assert.doesNotMatch(member.log, /set the data aside/);
+  }
+});
+
 scenario(
   'replicas with the addresses of the chart form a cluster on IPv6',
   KUBERNETES,

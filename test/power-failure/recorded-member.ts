@@ -60,11 +60,11 @@ function markCandidacies(transport: Transport): Transport {
 }
 
 function markPublication(member: Member): void {
-  const { incarnations } = Member.inspect(member);
-  const record = incarnations.record.bind(incarnations);
-  incarnations.record = async () => {
+  const { identity } = member;
+  const record = identity.record.bind(identity);
+  identity.record = async () => {
     await record();
-    mark({ type: 'publishing', incarnation: incarnations.own.number });
+    mark({ type: 'publishing', incarnation: identity.incarnation.number });
   };
 }
 

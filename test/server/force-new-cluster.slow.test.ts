@@ -2,7 +2,6 @@ import assert from 'node:assert/strict';
 import { cp, rm } from 'node:fs/promises';
 import { test, type TestContext } from 'node:test';
 import { type Server, startServer } from '../../src/server/server.js';
-import { REPLACED } from '../../src/transport/introduction.js';
 import { loadConfig } from '../config/load.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
@@ -47,7 +46,7 @@ test('a repaired copy at the address of a peer stops no member while its origina
   const cluster = `--initial-cluster=${names.map((name) => `${name}=${urlOf(name)}`).join()}`;
   const first = await Promise.all(names.map((name) => start(name, cluster)));
   await until('all have the timeline', async () =>
-    first.every(({ server }) => server.member.incarnations.timeline.id !== 0n),
+    first.every(({ server }) => server.member.identity.timeline.id !== 0n),
   );
   await Promise.all(first.map(({ server }) => server.ready));
   await stopAll();
@@ -58,7 +57,7 @@ test('a repaired copy at the address of a peer stops no member while its origina
   const a = await start('a', cluster);
   const b = await start('b', cluster);
   const hasMetCopy = ({ lines }: typeof a) =>
-    lines.some(({ fields }) => fields['reason'] === REPLACED);
+    lines.some(({ fields }) => String(fields['reason']).includes('was repaired without'));
   await until('both have met the copy', async () => [a, b].every(hasMetCopy));
   let isReady = false;
   void Promise.all([a.server.ready, b.server.ready]).then(() => (isReady = true));

@@ -292,7 +292,7 @@ export class Cluster {
       beforeStart: async (member) => {
         this.sim.options.mutate?.(member);
         this.#observeApplies(host, member);
-        this.#network.identify(host.id, host, member.incarnations);
+        this.#network.identify(host.id, host, member.identity);
       },
     };
   }

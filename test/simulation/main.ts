@@ -5,6 +5,7 @@ import { DISK_FAULTS } from './nemesis.js';
 import { drawMembership, drawProfile, type Profile } from './profile.js';
 import { runSeed } from './run-seed.js';
 import { runBootstrapSeed } from './self-managed/run-bootstrap.js';
+import { runMistakesSeed } from './self-managed/run-mistakes.js';
 import { runRepairSeed } from './self-managed/run-repair.js';
 import { runSelfManagedSeed } from './self-managed/run-seed.js';
 
@@ -19,6 +20,7 @@ Runs seeds on one core, and prints the command that repeats each failure.
   --self-managed   replicas that bootstrap a cluster, and come and go. Not with the next options
   --bootstrap      the beginning of static and self-managed clusters, also from backups. Likewise
   --repair         static and self-managed clusters that lose their majority. Likewise
+  --mistakes       operators who roll back, clone, repair and restore machines. Likewise
   --members N      1 to 7 members instead of what each seed draws
   --membership     change the members in every seed
   --leader-disk    in every seed, the disk of the leader is often slow, or fails
@@ -36,6 +38,7 @@ const { values: options } = parseArgs({
     'self-managed': { type: 'boolean' },
     bootstrap: { type: 'boolean' },
     repair: { type: 'boolean' },
+    mistakes: { type: 'boolean' },
     members: { type: 'string' },
     membership: { type: 'boolean' },
     'leader-disk': { type: 'boolean' },
@@ -72,6 +75,7 @@ async function main(): Promise<void> {
     isSelfManaged && '--self-managed',
     options.bootstrap && '--bootstrap',
     options.repair && '--repair',
+    options.mistakes && '--mistakes',
     members && `--members ${members}`,
     membership && '--membership',
     options['leader-disk'] && '--leader-disk',
@@ -93,6 +97,7 @@ async function main(): Promise<void> {
     const run = { seed, counts, trace: options.trace ? console.log : undefined };
     if (options.bootstrap) await runBootstrapSeed(run).catch(onFailure);
     else if (options.repair) await runRepairSeed(run).catch(onFailure);
+    else if (options.mistakes) await runMistakesSeed(run).catch(onFailure);
     else if (isSelfManaged) await runSelfManagedSeed(run).catch(onFailure);
     else await runSeed({ ...run, profile: profileOf(seed) }).catch(onFailure);
   }

@@ -96,9 +96,8 @@ const mutations: readonly Mutation[] = [
     violates: 'one vote per term',
     profile: { membership: { ...membership, thinkMs: 500, lostDisks: 1 } },
     mutate(member) {
-      const { incarnations } = Member.inspect(member);
-      incarnations.onIntroduction = () => true;
-      incarnations.onMembers = () => undefined;
+      member.identity.accepts = () => true;
+      member.identity.onMembers = () => undefined;
     },
   },
   {

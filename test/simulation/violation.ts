@@ -50,6 +50,14 @@ export type InvariantName =
   | 'all voters'
   // A cluster that is bootstrapped again begins above all revisions of the lost one.
   | 'rising revisions'
+  // A clone with its own discovery exchanges no data with the original cluster.
+  | 'separate environments'
+  // A member that reports health has every write that was acknowledged after the last mistake.
+  | 'no silent loss'
+  // What a mistake has left on a disk, or what was acknowledged after it, stays on some disk.
+  | 'no deleted data'
+  // A voter that has served since the last mistake does not stop itself.
+  | 'serving majority'
   // A member stops only if its disk fails or it was removed.
   | 'unexpected stop';
 

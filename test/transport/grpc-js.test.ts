@@ -13,9 +13,8 @@ import {
 } from '@grpc/grpc-js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
-import { introductionTo } from '../../src/transport/introduction.js';
 import { encodeArgs, responseOf, type RpcName } from '../../src/transport/messages.js';
-import { ANY_INCARNATION, CLUSTER, FakeHandler, knowing, TestMember } from './member.js';
+import { FakeHandler, knowing, TestMember, testHandshake } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 
 /*
@@ -27,13 +26,7 @@ const options = { timeout: 60_000 };
 const asIs = (bytes: Buffer): Buffer => bytes;
 
 const introductionOf = (from: bigint, to: bigint): Buffer =>
-  PeerMessage.encode({
-    introduction: introductionTo(to, true, {
-      clusterId: CLUSTER,
-      memberId: from,
-      incarnations: ANY_INCARNATION,
-    }),
-  });
+  PeerMessage.encode({ introduction: testHandshake(from).introduce(to, true) });
 
 /** A stream of grpc-js to the peer port of a member. */
 async function callMember(

@@ -1,6 +1,8 @@
 import type { TestContext } from 'node:test';
 import { silentLogger } from '../../src/lib/logger.js';
-import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
+import { SystemClock } from '../../src/lib/clock.js';
+import { type HandshakeParts, MemberHandshake } from '../../src/lifecycle/handshake.js';
+import type { PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
 import { PeerSecret, type Secrets } from '../../src/tls/peer-secret.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import {
@@ -14,9 +16,13 @@ import { sampleReplies } from './messages.js';
 
 export const CLUSTER = 7n;
 
+/** What a member knows about its cluster. */
+type Knowledge = Partial<Pick<HandshakeParts, 'peers' | 'isRemoved' | 'askForMembers'>>;
+type Identity = HandshakeParts['identity'];
+
 /** Options of a peer port that accepts these members. */
-export function knowing(...ids: readonly bigint[]): Pick<PeerServerOptions, 'members'> {
-  return { members: () => new Map(ids.map((id) => [id, []])) };
+export function knowing(...ids: readonly bigint[]): Knowledge {
+  return { peers: () => ids.map((id) => ({ id, peerURLs: [] })) };
 }
 
 /** A secret from a file whose lines are `lines`, also after they have changed. */
@@ -25,16 +31,39 @@ export function secretOf(lines: readonly string[], isOptional = false): Promise<
   return PeerSecret.open({ files: [], read }, isOptional, silentLogger);
 }
 
-/** Permits every connection. */
-export const ANY_INCARNATION: IncarnationCheck = {
-  own: { number: 1, id: 1n },
-  timeline: { id: 1n, origin: 0n, isOpen: false, ancestors: [] },
-  hasLeader: true,
-  reportIfForgotten: () => false,
-  onForgottenBy: () => undefined,
-  latestOf: () => undefined,
-  onIntroduction: () => true,
-};
+/** The real handshake of a member that has a leader, and accepts every incarnation. */
+export function testHandshake(
+  memberId: bigint,
+  differences: Partial<Identity> = {},
+  knowledge: () => Knowledge = () => ({}),
+): MemberHandshake {
+  const identity: Identity = {
+    clusterId: CLUSTER,
+    timeline: { id: 1n, origin: 0n, isOpen: false, ancestors: [] },
+    credentialsFor: (peer) => ({
+      clusterId: identity.clusterId,
+      timeline: identity.timeline,
+      fromId: memberId,
+      incarnation: { number: 1, id: memberId },
+      knownIncarnation: identity.latestIncarnation(peer),
+      hasLeader: true,
+    }),
+    reportIfForgotten: () => false,
+    onForgottenBy: () => undefined,
+    latestIncarnation: () => undefined,
+    accepts: () => true,
+    ...differences,
+  };
+  return new MemberHandshake({
+    memberId,
+    identity,
+    clock: new SystemClock(),
+    peers: () => knowledge().peers?.() ?? [],
+    isRemoved: (id) => knowledge().isRemoved?.(id) ?? false,
+    askForMembers: async () => knowledge().askForMembers?.() ?? null,
+    onRepairClaimed: () => undefined,
+  });
+}
 
 type Responder<N extends RpcName> = (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
 
@@ -63,6 +92,7 @@ export class FakeHandler implements PeerHandler, PeerCallHandler {
 
 interface TestMemberOptions extends Partial<GrpcTransportOptions> {
   readonly handler?: FakeHandler;
+  readonly identity?: Partial<Identity>;
 }
 
 /** A member that only has a transport. It is closed after the test. */
@@ -71,32 +101,30 @@ export class TestMember {
   readonly handler: FakeHandler;
   readonly transport: GrpcTransport;
   #server: PeerServer | null = null;
+  #knowledge: Knowledge = {};
 
   constructor(
     private readonly t: TestContext,
     readonly id: bigint,
-    { handler = new FakeHandler(), ...options }: TestMemberOptions = {},
+    { handler = new FakeHandler(), identity, ...options }: TestMemberOptions = {},
   ) {
     this.handler = handler;
     this.transport = new GrpcTransport({
-      clusterId: CLUSTER,
       memberId: id,
-      incarnations: ANY_INCARNATION,
+      handshake: testHandshake(id, identity, () => this.#knowledge),
       logger: recordingLogger(this.lines),
       ...options,
     });
     t.after(() => this.transport.close());
-    this.transport.serve({ handler, isRemoved: () => false });
+    this.transport.serve(handler);
   }
 
   /** Opens the peer port. Resolves to its URL. */
-  async listen(options: Partial<PeerServerOptions> = {}): Promise<string> {
+  async listen(options: Partial<PeerServerOptions> & Knowledge = {}): Promise<string> {
+    this.#knowledge = options;
     const server = await startPeerServer(this.transport, {
       listenUrls: ['http://127.0.0.1:0'],
       handler: this.handler,
-      isRemoved: () => false,
-      members: () => new Map(),
-      currentMembers: () => Promise.resolve(null),
       ...options,
     });
     this.#server = server;

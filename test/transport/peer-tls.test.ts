@@ -10,7 +10,7 @@ import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
 import { RevocationList } from '../../src/tls/revocation-list.js';
-import { describeReplica, requestAdmission } from '../../src/transport/join.js';
+import { askReplica, requestAdmission } from '../../src/transport/join.js';
 import { describeCluster } from '../../src/transport/transport.js';
 import { recordingLogger } from '../lib/recording-logger.js';
 import { Authority, type Pair } from '../tls/certificates.js';
@@ -21,10 +21,10 @@ import { PEER, sampleArgs } from './messages.js';
 const ALICE = 0x8e9en;
 const BOB = 0xfd42n;
 /** Alice has two peer URLs, Bob one. */
-const URLS = new Map([
-  [ALICE, ['https://127.0.0.1:1', 'https://alice.members.example:2380']],
-  [BOB, ['https://bob.members.example:2380']],
-]);
+const URLS = [
+  { id: ALICE, peerURLs: ['https://127.0.0.1:1', 'https://alice.members.example:2380'] },
+  { id: BOB, peerURLs: ['https://bob.members.example:2380'] },
+];
 
 const authority = new Authority();
 const stranger = new Authority('stranger');
@@ -72,7 +72,7 @@ async function peerPort(t: TestContext, change: Partial<TlsPlan> = {}) {
   const url = await member.listen({
     listenUrls: ['https://127.0.0.1:0'],
     tls: tls.server,
-    members: () => {
+    peers: () => {
       checks++;
       return URLS;
     },
@@ -301,7 +301,7 @@ test('only a certificate that a member could use describes the cluster or adds a
     const argsAt = (at: string[]) => AdmitArgs.decode(AdmitArgs.encode({ id: BOB, peerURLs: at }));
     const outcomes = await Promise.allSettled([
       describeCluster(url, security, 60_000),
-      describeReplica(url, security, signal),
+      askReplica(url, security, 60_000, signal),
       requestAdmission(url, security, argsAt(peerURLs), signal),
       requestAdmission(url, security, argsAt(['https://bob.members.example:2380']), signal),
     ]);
@@ -388,7 +388,7 @@ for (const scheme of ['http', 'https']) {
       listenUrls,
       tls: serverTls,
       maxConnections: 4,
-      members: () => URLS,
+      peers: () => URLS,
     });
     const { client: tls } = await openTls(planOf(good), own, recordingLogger([]));
     const member = new TestMember(t, ALICE, { tls });

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { Incarnation, IncarnationCheck } from '../../src/raft/ports.js';
+import type { Credentials } from '../../src/member/identity/member-identity.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
-import { ANY_INCARNATION, FakeHandler, knowing, TestMember } from './member.js';
+import { FakeHandler, knowing, TestMember } from './member.js';
 import { PEER, RPC_NAMES, sampleArgs, sampleReplies } from './messages.js';
 
 const ME = 0x8e9e_05c5_2164_694dn;
@@ -85,7 +85,7 @@ test('rejects a caller of another cluster, one that looks for another member, an
   const peer = new TestMember(t, PEER);
   const url = await peer.listen(knowing(ME));
   const cases = [
-    [new TestMember(t, ME, { clusterId: 8n }), PEER, 'cluster ID mismatch'],
+    [new TestMember(t, ME, { identity: { clusterId: 8n } }), PEER, 'cluster ID mismatch'],
     [
       new TestMember(t, ME),
       5n,
@@ -109,9 +109,8 @@ test('rejects a caller that has the id of the member itself', async (t) => {
   assert.equal(peer.reasons[0], 'both ends claim to be member fd422379fda50e48');
 });
 
-test('a removed member learns of its removal, on an open connection and on a new one', async (t) => {
-  let notices = 0;
-  const me = new TestMember(t, ME, { onRemoved: () => notices++ });
+test('refuses a removed member, on an open connection and on a new one', async (t) => {
+  const me = new TestMember(t, ME);
   const peer = new TestMember(t, PEER);
   let isRemoved = false;
   const url = await peer.listen({ ...knowing(ME), isRemoved: (id) => id === ME && isRemoved });
@@ -119,93 +118,67 @@ test('a removed member learns of its removal, on an open connection and on a new
   assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
   isRemoved = true;
   assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
-  assert.equal(notices, 1);
   me.transport.close();
   me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
   assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
-  assert.ok(notices > 1);
+  assert.match(me.reasons[0] ?? '', /permanently removed/);
 });
 
 test('a member hears of no removal from a timeline that may not be its own', async (t) => {
-  const incarnationsOf = (id: bigint) => ({
-    ...ANY_INCARNATION,
-    timeline: { id, origin: 7n, isOpen: false, ancestors: [] },
+  const inTimeline = (id: bigint) => ({
+    identity: { timeline: { id, origin: 7n, isOpen: false, ancestors: [] } },
   });
   for (const [id, reason] of [
     [2n, /^timeline mismatch/],
     [0n, /perhaps in another timeline/],
   ] as const) {
-    let notices = 0;
-    const me = new TestMember(t, ME, {
-      incarnations: incarnationsOf(id),
-      onRemoved: () => notices++,
-    });
-    const peer = new TestMember(t, PEER, { incarnations: incarnationsOf(1n) });
+    const me = new TestMember(t, ME, inTimeline(id));
+    const peer = new TestMember(t, PEER, inTimeline(1n));
     me.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen({ isRemoved: () => true })] }]);
     assert.equal(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex), null);
     assert.match(me.reasons[0] ?? '', reason);
-    assert.equal(notices, 0);
   }
 });
 
 test('members exchange their incarnations when a connection opens, and each can refuse it', async (t) => {
-  const seen: [string, bigint, Incarnation, Incarnation | undefined][] = [];
-  const incarnationsOf = (
-    name: string,
-    own: Incarnation,
-    known: Incarnation,
-  ): IncarnationCheck => ({
-    ...ANY_INCARNATION,
-    own,
-    latestOf: () => known,
-    onIntroduction(peer, incarnation, knownIncarnation) {
-      seen.push([name, peer, incarnation, knownIncarnation]);
-      return !refusing.includes(name);
-    },
-  });
-  const [first, second, other] = [1, 2, 3].map((number) => ({
-    number,
-    id: BigInt(10 * number),
-  })) as [Incarnation, Incarnation, Incarnation];
-  const refusing: string[] = [];
-  for (const refuses of ['', 'me', 'peer']) {
-    refusing.splice(0, 1, refuses);
-    seen.length = 0;
-    const me = new TestMember(t, ME, { incarnations: incarnationsOf('me', first, second) });
-    const peer = new TestMember(t, PEER, { incarnations: incarnationsOf('peer', other, first) });
-    const url = await peer.listen(knowing(ME));
-    me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
+  for (const refusing of [0n, ME, PEER]) {
+    const seen = new Map<bigint, unknown>();
+    const memberWith = (id: bigint) =>
+      new TestMember(t, id, {
+        identity: {
+          latestIncarnation: () => ({ number: 9, id }),
+          accepts({ fromId, incarnation, knownIncarnation }: Credentials) {
+            seen.set(id, [fromId, incarnation?.id, knownIncarnation?.id]);
+            return id !== refusing;
+          },
+        },
+      });
+    const [me, peer] = [memberWith(ME), memberWith(PEER)];
+    me.transport.setPeers([{ id: PEER, peerURLs: [await peer.listen(knowing(ME))] }]);
     const reply = await me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
-    assert.equal(reply !== null, refuses === '', `refused by ${refuses}`);
-    assert.deepEqual(
-      seen.find(([name]) => name === 'peer'),
-      ['peer', ME, first, second],
-    );
-    assert.deepEqual(
-      seen.find(([name]) => name === 'me'),
-      ['me', PEER, other, first],
-      'also if the peer refuses',
-    );
+    assert.equal(reply !== null, refusing === 0n, `refused by ${refusing}`);
+    assert.deepEqual(seen.get(PEER), [ME, ME, ME]);
+    assert.deepEqual(seen.get(ME), [PEER, PEER, PEER], 'even if the peer refuses');
     await Promise.all([me.stop(), peer.stop()]);
   }
 });
 
 test('accepts a leader that was added while this member was behind, once a peer lists it', async (t) => {
-  let listed = new Map([[3n, ['http://n3.example:2380']]]);
+  let listed = [{ id: 3n, peerURLs: ['http://n3.example:2380'] }];
   let questions = 0;
-  const currentMembers = async () => {
+  const askForMembers = async () => {
     questions++;
     return listed;
   };
   const peer = new TestMember(t, PEER);
   const me = new TestMember(t, ME);
   me.transport.setPeers([
-    { id: PEER, peerURLs: [await peer.listen({ ...knowing(3n), currentMembers })] },
+    { id: PEER, peerURLs: [await peer.listen({ ...knowing(3n), askForMembers })] },
   ]);
   const append = () => me.transport.appendEntries(PEER, sampleArgs(ME).appendEntries);
   assert.equal(await append(), null);
   assert.ok(questions > 0);
-  listed = new Map([[ME, ['http://n4.example:2380']]]);
+  listed = [{ id: ME, peerURLs: ['http://n4.example:2380'] }];
   await until('the peer replies', async () => (await append()) !== null);
   assert.ok(await peer.transport.readIndex(ME, sampleArgs(PEER).readIndex), 'the peer can call it');
 });
@@ -313,7 +286,7 @@ test('listens on host names and IPv6 addresses', async (t) => {
   const peer = new TestMember(t, PEER);
   for (const listenUrl of ['http://localhost:0', 'http://[::1]:0']) {
     const url = await peer.listen({ listenUrls: [listenUrl], ...knowing(ME) });
-    const me = new TestMember(t, ME, { incarnations: ANY_INCARNATION });
+    const me = new TestMember(t, ME);
     me.transport.setPeers([{ id: PEER, peerURLs: [url] }]);
     assert.ok(await me.transport.readIndex(PEER, sampleArgs(ME).readIndex));
   }

@@ -13,9 +13,8 @@ import {
 } from '../../kv/auth/auth-store.js';
 import { encodeLeaseKey } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
-import { MAX_PAST_TIMELINES } from '../../kv/members.js';
 import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
-import { raisedRevision } from '../../kv/raise-revision.js';
+import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
 import { BLOCK_BYTES, blockKey, removalsOf, restoreRefused } from '../../kv/restore.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
@@ -144,16 +143,11 @@ function restoredState(
 ): StateRecord {
   const { revisionRecords, finishedCompactRevision } = backup.state();
   const revision = raisedRevision(Math.max(state.revision, backup.revision), finishedMs, logger);
-  const restoredFrom = [backupTimelineId, ...state.timelineRestoredFrom].filter(Boolean);
   return {
-    ...state,
-    revision,
-    compactRevision: revision,
+    ...beginTimeline(state, revision, { kind: 'liveRestore', id, from: backupTimelineId }),
     finishedCompactRevision,
     revisionRecords,
     automaticRestore: undefined,
-    timelineRestores: [id, ...state.timelineRestores].slice(0, MAX_PAST_TIMELINES),
-    timelineRestoredFrom: [...new Set(restoredFrom)].slice(0, MAX_PAST_TIMELINES),
   };
 }
 

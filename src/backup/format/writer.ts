@@ -1,7 +1,7 @@
 import { type AuthRecord, decodeAuthRecord, encodeUser, Role } from '../../kv/auth/auth-store.js';
 import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord } from '../../kv/load.js';
-import { timelineChain } from '../../kv/members.js';
+import { readTimeline, timelineChain } from '../../kv/timeline.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
@@ -132,13 +132,7 @@ function compactionPairs(state: StateRecord): Pair[] {
 }
 
 function originPair(state: StateRecord, clusterId: bigint): Pair {
-  const timeline = {
-    restores: state.timelineRestores,
-    id: state.timelineId,
-    ancestors: state.timelineAncestors,
-    restoredFrom: state.timelineRestoredFrom,
-  };
-  const [own, ...after] = timelineChain(timeline, clusterId);
+  const [own, ...after] = timelineChain(readTimeline(state), clusterId);
   const origin = { clusterId, timelineId: own, after, index: state.appliedIndex };
   return [Buffer.from(ORIGIN_KEY), BackupOrigin.encode(origin)];
 }

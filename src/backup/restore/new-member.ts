@@ -1,11 +1,7 @@
 import { type StateRecord, stateWrite } from '../../kv/load.js';
-import {
-  encodeMemberKey,
-  encodeMemberRecord,
-  MAX_PAST_TIMELINES,
-  type MemberRecord,
-} from '../../kv/members.js';
+import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
+import { beginTimeline } from '../../kv/timeline.js';
 import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
@@ -77,17 +73,10 @@ async function fill(
   const records = members.map((member): KvWrite => {
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
-  const restored = bumped(backup.state(), bumpRevision);
+  const revision = backup.state().revision + bumpRevision;
   // The same for all members that are restored with the same data.
-  const timelineOrigin = BigInt.asUintN(64, (BigInt(restored.revision) << 32n) | BigInt(checksum));
-  const timelineRestoredFrom = restoredFrom.slice(0, MAX_PAST_TIMELINES);
-  const state = stateWrite({ ...restored, timelineOrigin, timelineRestoredFrom, automaticRestore });
-  await kv.write([...records, state]);
-}
-
-/** The member removes the compacted revisions from the disk after its start. */
-function bumped(state: StateRecord, by: number): StateRecord {
-  if (by === 0) return state;
-  const revision = state.revision + by;
-  return { ...state, revision, compactRevision: revision };
+  const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
+  const cause = { kind: 'restore', origin, from: restoredFrom } as const;
+  const state = beginTimeline(backup.state(), revision, cause);
+  await kv.write([...records, stateWrite({ ...state, automaticRestore })]);
 }

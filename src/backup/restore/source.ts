@@ -5,7 +5,7 @@ import { ConfigError } from '../../config/errors.js';
 import { heapLimits, MEMORY_TOLERANCE } from '../../config/heap.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { parseS3Url } from '../../config/urls.js';
-import { raisedRevision } from '../../kv/raise-revision.js';
+import { raisedRevision } from '../../kv/timeline.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { PARTIAL } from '../../lib/files.js';

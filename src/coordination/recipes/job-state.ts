@@ -144,7 +144,7 @@ export function deleteAll(prefix: string) {
 /**
  * Whether the cluster was restored or repaired after the stamp was written. The etcd API has no
  * field for this. But the cluster then has another ID, or a revision that writes cannot explain
- * (src/kv/raise-revision.ts).
+ * (src/kv/timeline.ts).
  */
 export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: number): boolean {
   const ageMs = Math.abs(now - stamp.time) + CLOCK_TOLERANCE_MS;

@@ -4,12 +4,13 @@ import { mkdir } from 'node:fs/promises';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { prepareDataDir } from '../../config/directories.js';
 import type { LoadedConfig, ServerConfig } from '../../config/server-config.js';
-import { raisedRevision } from '../../kv/raise-revision.js';
+import { raisedRevision } from '../../kv/timeline.js';
 import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { MAX_UNREACHABLE_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
-import { checkBeforeStart, keepOtherCluster, OTHER_CLUSTER } from '../../server/data-directory.js';
+import { keepOtherCluster } from '../../lifecycle/set-aside.js';
+import { checkBeforeStart, dataFolders, OTHER_CLUSTER } from '../../server/data-directory.js';
 import { type Server, startServer } from '../../server/server.js';
 import { hasData } from '../../storage/data-directory.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
@@ -146,7 +147,7 @@ async function runMember(
 }
 
 async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> {
-  await keepOtherCluster(config);
+  await keepOtherCluster(dataFolders(config, logger), Date.now());
   const isKept = (name: string) => name.startsWith(OTHER_CLUSTER);
   const paths = await removeTemporaryDirectory(config.dataDir, isKept);
   if (paths.length === 0) return;

@@ -18,13 +18,7 @@ const NEXT_REPORT_TIMEOUTS = 60;
 /** Election timeouts for which a member may be silent after it has announced a repair. */
 const REPAIR_TIMEOUTS = 60;
 
-const RUNBOOK = 'docs/how-to/runbooks.md, "When the majority is lost for good"';
-
 export const LOST_MAJORITY_REMEDY = `To recover, ${remedyFor('NO_MAJORITY')}.`;
-
-export const REPLACED_TEXT =
-  'the cluster was repaired without this member, which can return only as a new one with an ' +
-  `empty data directory; see ${RUNBOOK}`;
 
 /** A member stops with this reason to be started again, as the only member of a new cluster. */
 export class RestartForRepair extends MemberError {

@@ -3,7 +3,7 @@ import { decodeMemberChange, membersText } from '../../kv/members.js';
 import { REMOVED_PEER_TIMEOUTS } from '../../raft/node.js';
 import type { PeerAddress } from '../../raft/ports.js';
 import type { MemberContext } from '../context.js';
-import type { KnownMembers } from './known-members.js';
+import type { KnownMembers } from '../identity/known-members.js';
 
 /**
  * The peer URLs of all other members. Contains members whose addition is not committed yet, because

@@ -28,6 +28,7 @@ export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
   discoveryGaps: readonly string[] = [];
+  undiscoveredIds: readonly bigint[] = [];
   describeBackups: (() => BackupStatus) | undefined;
   /** The repairs that this member is about to begin. */
   ownRepairs = 0;
@@ -167,7 +168,7 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings: ownFindings(this.maintenance, kv().members()),
+      findings: ownFindings(this.maintenance, kv().members(), this.undiscoveredIds),
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -42,7 +42,17 @@ const FINDINGS = {
   SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
   SEVERAL_LEADERS: ['error', 'cluster', `if this lasts, ${DIVERGENCE}`],
   VERSIONS_DIFFER: ['warning', 'versions', 'upgrade all, one by one'],
-  DISCOVERY_GAP: ['warning', 'discovery', 'see docs/how-to/self-managed.md, "Replace a machine"'],
+  DISCOVERY_GAP: [
+    'warning',
+    'discovery',
+    'see docs/how-to/self-managed.md, "Add or replace a machine"',
+  ],
+  UNDISCOVERED: [
+    'warning',
+    'discovery',
+    'add it, or a loss of disks can cause a split brain; see docs/how-to/self-managed.md, ' +
+      '"Add or replace a machine"',
+  ],
 
   DISK_LOW: ['error', 'member', 'free disk space before the member stops'],
   MEMORY_LOW: ['error', 'member', SPACE],

@@ -2,7 +2,7 @@
 import { AlarmType } from '../../kv/alarms.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 import type { MaintenanceApi } from '../api.js';
-import { alarmFinding, type Named } from './checks.js';
+import { alarmFinding, type Named, shownName } from './checks.js';
 import { finding } from './findings.js';
 
 /** The memory is a problem above this part of the maximum. */
@@ -18,12 +18,19 @@ export const ALARM_NAMES = {
 
 type Maintenance = Pick<MaintenanceApi, 'alarms' | 'disk' | 'memory'>;
 
-export function ownFindings(maintenance: Maintenance, members: readonly Named[]): Finding[] {
+export function ownFindings(
+  maintenance: Maintenance,
+  members: readonly Named[],
+  undiscoveredIds: readonly bigint[],
+): Finding[] {
   const alarms = [AlarmType.noSpace, AlarmType.corrupt].flatMap((type) => {
     const ids = maintenance.alarms(type).map(({ memberId }) => memberId);
     return alarmFinding(ALARM_NAMES[type], ids, members);
   });
-  return [...alarms, ...checkSpace(maintenance)];
+  const undiscovered = members
+    .filter(({ id }) => undiscoveredIds.includes(id))
+    .map((member) => finding('UNDISCOVERED', `its --join does not show ${shownName(member)}`));
+  return [...alarms, ...checkSpace(maintenance), ...undiscovered];
 }
 
 /** `StatusResponse.errors`. Tools of etcd call a member with such an error unhealthy. */

@@ -1,11 +1,6 @@
+import type { MemberIdentity } from '../../member/identity/member-identity.js';
 import type { MemberId } from '../../raft/messages.js';
-import type {
-  IncarnationCheck,
-  PeerCallHandler,
-  PeerClient,
-  PeerHandler,
-  Transport,
-} from '../../raft/ports.js';
+import type { PeerCallHandler, PeerClient, PeerHandler, Transport } from '../../raft/ports.js';
 import {
   decodeArgs,
   decodeReply,
@@ -28,7 +23,7 @@ export interface NetworkOptions {
   readonly scheduler: Scheduler;
   readonly links: Links;
   readonly observer?: NetworkObserver;
-  /** Whether a request reaches the member on `to`. Default: all members know all addresses. */
+  /** Whether a request reaches the member on `to`. Default: it does. */
   readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
    * How long a member needs to notice that a connection carries nothing. Its requests on it then
@@ -67,7 +62,7 @@ export class Network {
   /** The processes that compare their incarnations with those of their peers. */
   readonly #incarnations = new Map<
     Machine,
-    { readonly id: MemberId; readonly check: IncarnationCheck }
+    { readonly id: MemberId; readonly identity: MemberIdentity }
   >();
   /** Connections on which both processes have accepted each other. */
   readonly #connections = new Set<string>();
@@ -89,8 +84,8 @@ export class Network {
    * Sets how the process that runs on `machine` now compares its incarnation with those of its
    * peers.
    */
-  identify(id: MemberId, machine: Machine, check: IncarnationCheck): void {
-    this.#incarnations.set(machine, { id, check });
+  identify(id: MemberId, machine: Machine, identity: MemberIdentity): void {
+    this.#incarnations.set(machine, { id, identity });
   }
 
   /** The port given to the process that runs on `machine` now. */
@@ -212,25 +207,14 @@ export class Network {
     const [caller, callee] = [this.#incarnations.get(from), this.#incarnations.get(to)];
     if (this.#connections.has(connection) || !caller || !callee) return true;
     if (!from.runs(boot)) return false;
-    const calleeIncarnation = caller.check.latestOf(callee.id);
-    if (
-      callee.check.onIntroduction(
-        caller.id,
-        caller.check.own,
-        calleeIncarnation,
-        caller.check.timeline,
-      )
-    ) {
+    if (callee.identity.accepts(caller.identity.credentialsFor(callee.id))) {
       this.#connections.add(connection);
       return true;
     }
-    const { own, timeline } = callee.check;
-    const known = callee.check.latestOf(caller.id);
+    const answer = callee.identity.credentialsFor(caller.id);
     const { scheduler, links } = this.#options;
     for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
-      scheduler.afterOn(from, boot, delayMs, 'refusal', () =>
-        caller.check.onIntroduction(callee.id, own, known, timeline),
-      );
+      scheduler.afterOn(from, boot, delayMs, 'refusal', () => caller.identity.accepts(answer));
     }
     return false;
   }

@@ -1,4 +1,4 @@
-import type { Discovery } from '../../../src/bootstrap/survey.js';
+import { DESCRIBE_TIMEOUT_MS } from '../../../src/lifecycle/survey.js';
 import {
   type AdmitArgs,
   Replica as ReplicaMessage,
@@ -6,11 +6,7 @@ import {
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Machine } from '../../../src/testing/simulation/scheduler.js';
-import {
-  ADMIT_TIMEOUT_MS,
-  DESCRIBE_TIMEOUT_MS,
-  type JoinHandler,
-} from '../../../src/transport/join.js';
+import { ADMIT_TIMEOUT_MS } from '../../../src/transport/join.js';
 import type { DiscoveryFaults } from './profile.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
@@ -18,9 +14,12 @@ import type { World } from './world.js';
 /** So few that replicas often get the former address of another one. */
 const URLS = Array.from({ length: 16 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
 
+export const PORT_CLOSED = 'refused';
+
 /** The time in which discovery has an address. */
 interface Listing {
   readonly url: string;
+  readonly environment: string;
   readonly fromMs: number;
   untilMs: number;
 }
@@ -41,9 +40,9 @@ export class Addresses {
     return this.#owners.get(url);
   }
 
-  /** Gives a replica that starts its address, or another one, and shows it to discovery. */
-  assign(replica: Replica): void {
-    if (replica.url === '' || this.#random.chance(this.world.profile.addressChange)) {
+  /** Gives a replica its address, or another one, and shows it to discovery. */
+  assign(replica: Replica, addressChange = this.world.profile.addressChange): void {
+    if (replica.url === '' || this.#random.chance(addressChange)) {
       this.release(replica);
       replica.url = this.#random.pick(URLS.filter((url) => !this.#owners.has(url)));
       this.#owners.set(replica.url, replica);
@@ -51,6 +50,7 @@ export class Addresses {
     this.unlist(replica);
     this.#listings.push({
       url: replica.url,
+      environment: replica.environment,
       fromMs: this.world.scheduler.nowMs,
       untilMs: Infinity,
     });
@@ -66,50 +66,45 @@ export class Addresses {
     this.#owners.delete(replica.url);
   }
 
-  /** The port given to the process that runs on `from` now. */
-  discovery(from: Machine, replica: Replica): Discovery {
-    const { boot } = from;
-    return {
-      discover: async () => {
-        await new Promise<void>((resolve) =>
-          this.world.scheduler.afterOn(from, boot, this.#random.exponential(3), 'dns', resolve),
-        );
-        const urls = this.#lookUp().filter((url) => !replica.hiddenUrls.has(url));
-        this.world.clusters.onDiscovered(replica, urls);
-        return urls;
-      },
-      describe: (url) => this.describe(from, url),
-    };
+  async discover(replica: Replica): Promise<string[]> {
+    const { scheduler, clusters } = this.world;
+    await new Promise<void>((resolve) =>
+      scheduler.afterOn(replica, replica.boot, this.#random.exponential(3), 'dns', resolve),
+    );
+    const urls = this.#lookUp(replica).filter((url) => !replica.hiddenUrls.has(url));
+    clusters.onDiscovered(replica, urls);
+    return urls;
   }
 
-  async describe(from: Machine, url: string): Promise<ReplicaMessage> {
-    const answer = async (handler: JoinHandler) => ReplicaMessage.encode(handler.describe());
-    return ReplicaMessage.decode(await this.#call(from, url, DESCRIBE_TIMEOUT_MS, answer));
+  async describe(from: Machine, url: string, timeoutMs = DESCRIBE_TIMEOUT_MS) {
+    const answer = async ({ handler }: Replica) => ReplicaMessage.encode(handler!.describe());
+    return ReplicaMessage.decode(await this.call(from, url, timeoutMs, answer));
   }
 
   async admit(from: Machine, url: string, args: AdmitArgs): Promise<ClusterDescription> {
-    const answer = async (handler: JoinHandler) =>
-      ClusterDescription.encode(await handler.admit(args));
-    return ClusterDescription.decode(await this.#call(from, url, ADMIT_TIMEOUT_MS, answer));
+    const answer = async ({ handler }: Replica) =>
+      ClusterDescription.encode(await handler!.admit(args));
+    return ClusterDescription.decode(await this.call(from, url, ADMIT_TIMEOUT_MS, answer));
   }
 
-  #lookUp(): string[] {
+  #lookUp({ environment }: Replica): string[] {
     const { maxAgeMs, omission, failure } = this.faults;
     const random = this.#random;
     if (random.chance(failure)) throw new Error('SERVFAIL');
     const atMs = this.world.scheduler.nowMs - random.real(0, maxAgeMs);
     return this.#listings
+      .filter((listing) => listing.environment === environment)
       .filter(({ fromMs, untilMs }) => fromMs <= atMs && atMs < untilMs && !random.chance(omission))
       .map(({ url }) => url);
   }
 
   /** A call on a connection of its own. An address without a machine is silent. */
-  #call(
+  call<T>(
     from: Machine,
     url: string,
     timeoutMs: number,
-    answer: (handler: JoinHandler) => Promise<Buffer>,
-  ): Promise<Buffer> {
+    answer: (to: Replica) => Promise<T>,
+  ): Promise<T> {
     const { scheduler, links } = this.world;
     const { boot } = from;
     return new Promise((resolve, reject) => {
@@ -127,15 +122,15 @@ export class Addresses {
         });
       };
       const receive = (): void => {
-        const response = to.handler ? answer(to.handler) : Promise.reject(new Error('refused'));
+        const response = to.handler ? answer(to) : Promise.reject(new Error(PORT_CLOSED));
         response.then(
-          (bytes) => reply(() => resolve(bytes)),
+          (value) => reply(() => resolve(value)),
           (error: Error) => reply(() => reject(error)),
         );
       };
       const [delayMs] = links.fate(from.index, to.index, scheduler.nowMs);
       if (delayMs === undefined) return;
-      if (to.status === 'down') reply(() => reject(new Error('refused')));
+      if (to.status === 'down') reply(() => reject(new Error(PORT_CLOSED)));
       else scheduler.arriveAt(to, delayMs, 'join call', receive);
     });
   }

@@ -2,7 +2,7 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { InvariantViolation } from '../violation.js';
 import { runBootstrapSeed } from './run-bootstrap.js';
-import type { WorldOptions } from './world.js';
+import { mutateDiscovery } from './world.js';
 
 const SEEDS = 20;
 
@@ -27,16 +27,13 @@ test(`${SEEDS} seeds with bootstraps and restores end with one cluster`, async (
 });
 
 test('the simulator detects static members that ignore the backups of the others', async () => {
-  const mutateJoiningMember: WorldOptions['mutateJoiningMember'] = (parts) => {
-    const describe = async (url: string) => {
-      return { ...(await parts.discovery.describe(url)), restore: undefined };
-    };
-    return { ...parts, discovery: { ...parts.discovery, describe } };
-  };
+  const mutatePorts = mutateDiscovery(({ describe }) => ({
+    describe: async (url) => ({ ...(await describe(url)), restore: undefined }),
+  }));
   const profile = { isStatic: true, hasBackups: true, voters: 3, replicas: 3 };
   await assert.rejects(async () => {
     for (let seed = 1; seed <= SEEDS; seed++) {
-      await runBootstrapSeed({ seed, profile, mutateJoiningMember });
+      await runBootstrapSeed({ seed, profile, mutatePorts });
     }
   }, InvariantViolation);
 });

@@ -1,3 +1,4 @@
+import { KvError } from '../../../src/kv/errors.js';
 import { MemberError } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
 import { PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
@@ -49,7 +50,10 @@ export function request(
     scheduler.afterOn(process, process.boot, 0.5, 'client request', () => {
       send(serving, process.cluster.oracle).then(
         () => resolve(true),
-        (error: Error) => (error instanceof MemberError ? resolve(false) : scheduler.fail(error)),
+        (error: Error) => {
+          const isRefused = error instanceof MemberError || error instanceof KvError;
+          return isRefused ? resolve(false) : scheduler.fail(error);
+        },
       );
     });
   });

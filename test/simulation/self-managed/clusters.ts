@@ -1,5 +1,5 @@
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
-import type { NewIdentity } from '../../../src/bootstrap/joining-member.js';
+import type { NewIdentity } from '../../../src/lifecycle/decision.js';
 import { Member } from '../../../src/member/member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
 import { Invariants, isMajority } from '../invariants.js';
@@ -113,7 +113,7 @@ export class Clusters {
   enter(replica: Replica, identity: NewIdentity): Cluster {
     const cluster = this.#all.get(identity.clusterId) ?? new Cluster(this.world, identity);
     this.#all.set(identity.clusterId, cluster);
-    if (identity.initialMembers.length > 0) {
+    if (identity.initialMembers.length > 0 && this.world.checksConsensus) {
       const hasSeenOther = [...replica.seenClusters].some((id) => id !== identity.clusterId);
       const text = () => `${replica.name} bootstraps a cluster, although it has seen another one`;
       const isAllowed = !hasSeenOther || this.established.includes(cluster);

@@ -1,5 +1,4 @@
 import { CommandKind } from '../../../src/kv/commands.js';
-import { KvError } from '../../../src/kv/errors.js';
 import { promised } from '../../../src/member/api.js';
 import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
@@ -160,11 +159,7 @@ export function setVoters(world: World, asked: Replica, voters: number): void {
   const command = SetVoterCount.encode({ voters });
   world.askedVoters.add(voters);
   void request(world, asked, (member) =>
-    promised((done) => member.propose(CommandKind.setVoterCount, command, {}, done)).catch(
-      (error: unknown) => {
-        if (!(error instanceof KvError)) throw error;
-      },
-    ),
+    promised((done) => member.propose(CommandKind.setVoterCount, command, {}, done)),
   );
 }
 

@@ -1,17 +1,19 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
+import { SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
+import type { Discovery } from '../../../src/lifecycle/survey.js';
 import { Member } from '../../../src/member/member.js';
 import { override } from '../override.js';
 import { raftOf } from '../raft-of.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
 import { setVoters } from './faults.js';
 import { calm, type Profile } from './profile.js';
+import type { Replica } from './replica.js';
 import { runSelfManagedSeed } from './run-seed.js';
-import { World, type WorldOptions } from './world.js';
+import { mutateDiscovery, World, type WorldOptions } from './world.js';
 
 /** A mistake in the rules, built in from outside. */
-interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutateJoiningMember'> {
+interface Mutation extends Pick<WorldOptions, 'mutate' | 'mutatePorts'> {
   /** Continues "the simulator detects". */
   readonly name: string;
   readonly violates: InvariantName;
@@ -26,23 +28,13 @@ const mutations: readonly Mutation[] = [
     name: 'a bootstrap although a discovered address does not answer',
     violates: 'one cluster',
     profile: { voters: 1, faults: { isolation: 300 } },
-    mutateJoiningMember(parts) {
-      const { discovery } = parts;
-      const ifAnswering = (url: string) =>
-        discovery.describe(url).then(
-          () => [url],
-          () => [],
-        );
-      const discover = async () =>
-        (await Promise.all((await discovery.discover()).map(ifAnswering))).flat();
-      return { ...parts, discovery: { ...discovery, discover } };
-    },
+    mutatePorts: mutateDiscovery(ignoreSilent),
   },
   {
     name: 'a bootstrap beside a cluster that has lost its majority',
     violates: 'one cluster',
     profile: { voters: 1, faults: { 'lost disk': 2_000 }, isReckless: true },
-    mutateJoiningMember: ignoreLeaderless,
+    mutatePorts: mutateDiscovery(ignoreLeaderless),
   },
   {
     name: 'a replica that forgets the cluster that it has seen',
@@ -52,18 +44,15 @@ const mutations: readonly Mutation[] = [
       faults: { 'lost disk': 2_000, 'hidden addresses': 100 },
       isReckless: true,
     },
-    mutateJoiningMember: (parts) => {
-      return {
-        ...parts,
-        disk: { path: '', readFile: async () => null, writeFile: async () => {} },
-      };
-    },
+    mutatePorts: mutateDiscovery(({ discover }, replica) => ({
+      discover: () => discover().finally(() => replica.volume.files.delete(SEEN_CLUSTER_FILE)),
+    })),
   },
   {
     name: 'a bootstrap at a revision that does not come from the clock',
     violates: 'rising revisions',
     profile: { isTemporary: true, faults: { 'power failure of all': 2_000 }, isReckless: true },
-    mutateJoiningMember: (parts) => ({ ...parts, firstRevision: () => 2 }),
+    mutatePorts: (ports) => ({ ...ports, firstRevision: () => 2 }),
   },
   {
     name: 'a voter that stops without a hand-over',
@@ -149,20 +138,25 @@ function trustHeartbeats({ consensus }: Member): void {
   });
 }
 
-/** The replica sees no member that is without a leader. */
-function ignoreLeaderless(parts: JoiningMemberParts): JoiningMemberParts {
-  const { discovery } = parts;
-  const unlessLeaderless = async (url: string): Promise<string[]> => {
-    const { cluster, leaderId, firstRevision } = await discovery.describe(url);
-    return cluster && leaderId === 0n && firstRevision === 0 ? [] : [url];
-  };
-  const discover = async () =>
-    (await Promise.all((await discovery.discover()).map(unlessLeaderless))).flat();
+/** Discovery leaves out the addresses that do not answer. */
+function ignoreSilent({ discover, describe }: Discovery): Partial<Discovery> {
+  const ifAnswering = (url: string) =>
+    describe(url).then(
+      () => [url],
+      () => [],
+    );
+  return { discover: async () => (await Promise.all((await discover()).map(ifAnswering))).flat() };
+}
+
+/** A replica without data sees no member that is without a leader. */
+function ignoreLeaderless(discovery: Discovery, replica: Replica): Partial<Discovery> {
   const describe = async (url: string) => {
-    if ((await unlessLeaderless(url)).length === 0) throw new Error('it has no leader');
-    return discovery.describe(url);
+    const answer = await discovery.describe(url);
+    const isLeaderless = answer.cluster && answer.leaderId === 0n && answer.firstRevision === 0;
+    if (isLeaderless && replica.process === null) throw new Error('it has no leader');
+    return answer;
   };
-  return { ...parts, discovery: { discover, describe } };
+  return { ...ignoreSilent({ ...discovery, describe }), describe };
 }
 
 for (const { name, violates, profile, ...mutation } of mutations) {

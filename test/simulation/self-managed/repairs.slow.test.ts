@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { runRepairSeed } from './run-repair.js';
+import { override } from '../override.js';
 import type { WorldOptions } from './world.js';
 
 const SEEDS = 10;
@@ -24,7 +25,10 @@ test(`${SEEDS} seeds with repairs end with one cluster and higher revisions`, as
 });
 
 test('the simulator detects old members that go on after a repair', async () => {
-  const mutate: WorldOptions['mutate'] = (member) => (member.onReplaced = () => undefined);
+  const mutate: WorldOptions['mutate'] = (member) =>
+    override(member, 'leave', (leave) => (reason) => {
+      if (reason.code !== 'MEMBER_REPLACED') leave(reason);
+    });
   await assert.rejects(async () => {
     for (let seed = 1; seed <= SEEDS; seed++) await runRepairSeed({ seed, mutate });
   }, /all replicas in the last timeline/);

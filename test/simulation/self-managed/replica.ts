@@ -1,58 +1,50 @@
 import type { Restorer } from '../../../src/backup/restore/offers.js';
-import type { Policy } from '../../../src/bootstrap/decision.js';
-import {
-  JoiningMember,
-  type NewIdentity,
-  recordSeenCluster,
-  SEEN_CLUSTER_FILE,
-} from '../../../src/bootstrap/joining-member.js';
-import {
-  admitReplica,
-  checkOnlyVoter,
-  describeMember,
-  runRediscovery,
-  unconfirmedPeers,
-} from '../../../src/bootstrap/rediscovery.js';
-import { type MemberStart, ReplicaLife } from '../../../src/bootstrap/replica-life.js';
-import { runSecondClusterCheck } from '../../../src/bootstrap/second-cluster.js';
-import { StaticMember } from '../../../src/bootstrap/static-member.js';
-import { type Discovery, isEstablished, listOf } from '../../../src/bootstrap/survey.js';
-import { awaitReplacement, isSupersededError } from '../../../src/bootstrap/unusable-data.js';
+import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
+import { Lifecycle } from '../../../src/lifecycle/lifecycle.js';
+import type { LifecyclePorts, MemberHost, Network, Site } from '../../../src/lifecycle/ports.js';
+import { type DataFolders, SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
+import { isEstablished, NO_ANSWER } from '../../../src/lifecycle/survey.js';
+import type { Resources } from '../../../src/lib/resources.js';
 import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
-import { raisedRevision } from '../../../src/kv/raise-revision.js';
-import type { Clock } from '../../../src/lib/clock.js';
+import { raisedRevision } from '../../../src/kv/timeline.js';
 import type { Logger } from '../../../src/lib/logger.js';
 import { MemberError } from '../../../src/member/errors.js';
-import { Member } from '../../../src/member/member.js';
+import type { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';
-import { repairIfDue, type RepairTrigger } from '../../../src/member/membership/repair.js';
 import { defaultMemberOptions, type MemberOptions } from '../../../src/member/options.js';
-import type { PeerAddress } from '../../../src/raft/ports.js';
 import type { Disk } from '../../../src/storage/disk.js';
-import { assertNoData, readMemberMarker } from '../../../src/storage/member-store.js';
+import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
+import { SET_ASIDE } from '../../../src/storage/set-aside.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
-import { type CrashMode, Volume } from '../../../src/testing/simulation/volume.js';
+import {
+  type CrashMode,
+  Volume,
+  type VolumeImage,
+} from '../../../src/testing/simulation/volume.js';
 import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js';
 import { raftOf } from '../raft-of.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { Condition, HangingDisk } from './conditions.js';
+import { Connections } from './connections.js';
 import { MemberProcess } from './member-process.js';
 import type { World } from './world.js';
 
 /** The wall clock at the start of the simulation. */
 const EPOCH_MS = 1.8e12;
-/** When systemd starts a static member again that has failed. */
+/** When a supervisor starts a process again that has failed. */
 const RESTART_MS = 1_000;
 
 /**
- * A process with `--join` and its disk. It connects the rules in src/bootstrap to the simulation,
- * as src/server connects them to the machine. In a static cluster it has `--initial-cluster`.
+ * A machine with its disk. It gives src/lifecycle its ports, as src/server does on a real machine.
+ * Its process has `--join`, or `--initial-cluster` in a static cluster.
  */
 export class Replica extends Machine {
+  /** Discovery shows only replicas of the same environment. */
+  environment = 'production';
   /** Empty before its first start. */
   url = '';
   /** Addresses that its discovery does not show. */
@@ -78,7 +70,11 @@ export class Replica extends Machine {
   #listed: readonly InitialMember[] | null = null;
   readonly #random: SeededRandom;
   readonly #logger: Logger;
-  #volume: Volume;
+  /** Its data directory, and the data that were set aside, by the name of their folder. */
+  volume: Volume;
+  readonly folders = new Map<string, Volume>();
+  /** What was committed in its cluster when it last opened its data directory. */
+  #committedAtStart = 0;
   /** Stops the running process as SIGTERM does. */
   #terminate: (() => Promise<void>) | null = null;
 
@@ -90,15 +86,10 @@ export class Replica extends Machine {
     super(index, name);
     this.#random = world.random.fork(name);
     this.#logger = world.loggerOf(name);
-    this.#volume = new Volume(this.#random);
+    this.volume = new Volume(this.#random);
     this.zone = this.#random.pick(world.profile.zones);
     this.diskHang = new Condition(world.scheduler);
     this.backups = world.profile.hasBackups ? drawBackups(this.#random) : [];
-  }
-
-  /** The small files on its disk. */
-  get files(): ReadonlyMap<string, Buffer> {
-    return this.#volume.files;
   }
 
   /** Its member, if that has the data of the cluster and has not ended. */
@@ -120,29 +111,23 @@ export class Replica extends Machine {
   /** Starts a process, unless one runs. */
   launch(): void {
     if (this.status !== 'down' || this.isDoomed || this.isHeldDown) return;
-    const { scheduler, addresses, profile } = this.world;
+    const { scheduler, addresses, options } = this.world;
     this.start();
     addresses.assign(this);
     scheduler.note(`${this.name} starts at ${this.url}`);
     const starting = new AbortController();
     const onFailure = (error: Error): void => {
       if (error === starting.signal.reason) return;
-      if (profile.isStatic && this.#isObsolete(error)) {
-        this.crash();
-        return this.bootAfter(RESTART_MS);
+      if (!this.#isObsolete(error) && !this.world.isExpected(this, error)) {
+        const text = `${this.name}: ${error.stack}`;
+        return scheduler.fail(new InvariantViolation('unexpected stop', text));
       }
-      scheduler.fail(new InvariantViolation('unexpected stop', `${this.name}: ${error.stack}`));
+      this.crash();
+      this.bootAfter(RESTART_MS);
     };
-    const life = ReplicaLife.start(
-      {
-        logger: this.#logger,
-        start: (start) => this.#startMember(start),
-        setAside: profile.isStatic ? null : (isKept) => this.#setAside(isKept),
-        onRejoined: () => undefined,
-        onFailure,
-      },
-      starting.signal,
-    ).catch(onFailure);
+    const ports = this.#ports(onFailure);
+    const mutated = options.mutatePorts?.(ports, this) ?? ports;
+    const life = Lifecycle.start(mutated, starting.signal).catch(onFailure);
     this.#terminate = async () => {
       starting.abort();
       await (await life)?.stop();
@@ -154,6 +139,18 @@ export class Replica extends Machine {
     if (this.isHeldDown) this.loseData();
     [this.clusterState, this.#listed, this.isHeldDown] = ['existing', listed, false];
     this.launch();
+  }
+
+  /** As `raftkv repair`, after its checks. */
+  repair(): void {
+    this.process!.isRepairDue = true;
+    this.serving!.stopForRepair();
+  }
+
+  /** Gives the machine another address while its process runs, as DHCP does. */
+  changeAddress(): void {
+    this.world.addresses.assign(this, 1);
+    this.process?.connections?.reset(this.world.profile.raft.electionTimeoutMs);
   }
 
   /** Asks the process to stop. Resolves when it has ended, for whatever reason. */
@@ -173,29 +170,37 @@ export class Replica extends Machine {
     scheduler.note(`${this.name} ends (${mode})`);
     super.crash();
     scheduler.dropBacklog(this);
+    this.handler = null;
     this.#endMember(mode);
-    this.#volume.crash(mode);
+    this.volume.crash(mode);
     if (profile.discovery.needsProcess) addresses.unlist(this);
     if (profile.isTemporary && (this.process?.hasLeft || !profile.keepsFiles)) this.loseData();
   }
 
   /** No member may run. */
   loseData(): void {
-    this.#volume = new Volume(this.#random);
+    this.volume = new Volume(this.#random);
+    this.folders.clear();
     this.process = null;
     this.seenClusters.clear();
   }
 
+  /** Replaces the whole disk. No member may run. */
+  loadImage(image: VolumeImage): void {
+    this.loseData();
+    this.volume.restore(image);
+  }
+
   /** No member may run. */
   damageLog(): void {
-    if (this.process === null || !this.files.has(CHECKPOINT_FILE)) return;
-    this.#volume.files.delete(CHECKPOINT_FILE);
+    if (this.process === null || !this.volume.files.has(CHECKPOINT_FILE)) return;
+    this.volume.files.delete(CHECKPOINT_FILE);
     this.process.isDamaged = true;
   }
 
   /** Allows it to bootstrap a cluster again. */
   forgetCluster(): void {
-    this.#volume.files.delete(SEEN_CLUSTER_FILE);
+    this.volume.files.delete(SEEN_CLUSTER_FILE);
     this.seenClusters.clear();
   }
 
@@ -218,201 +223,191 @@ export class Replica extends Machine {
   /** Whether a disaster or a repair explains why a static member has failed. */
   #isObsolete(error: Error): boolean {
     const { process } = this;
+    const { profile, checksConsensus } = this.world;
+    if (!profile.isStatic || !checksConsensus) return false;
     if (process === null) return this.clusterState === 'existing' && error instanceof MemberError;
     if (process.isDamaged) return isDamage(error);
     const isReplaced = error instanceof MemberError && error.code === 'MEMBER_REPLACED';
     return isReplaced && process.cluster.child !== null;
   }
 
-  async #setAside(isKept: boolean): Promise<void> {
-    const seen = this.files.get(SEEN_CLUSTER_FILE);
-    const clusterId = this.process?.cluster.id ?? 0n;
-    this.#volume = new Volume(this.#random);
-    this.process = null;
-    const writeFile = async (name: string, content: Buffer) => {
-      this.#volume.files.set(name, content);
-    };
-    if (seen) await writeFile(SEEN_CLUSTER_FILE, seen);
-    if (isKept) await recordSeenCluster({ writeFile }, clusterId);
-  }
-
-  async #startMember({ onFailure, signal, repair, formerPeerUrls, refusal }: MemberStart) {
-    const { scheduler, profile, network, addresses, options } = this.world;
-    if (refusal) throw await this.#replace(refusal, signal);
-    await this.#repairIfDue(repair);
-    const identity = await this.#identity(formerPeerUrls, signal);
-    const process = this.#processOf(identity);
-    process.start();
-    const clock = this.#clockOf(process);
-    let checks: StaticMember | undefined;
-    const discoveryParts = {
-      peerURLs: [this.url],
-      leavesOnStop: profile.keepsFiles === true,
-      discovery: addresses.discovery(process, this),
-    };
-    const member = await Member.start(this.#optionsOf(identity), {
-      clock,
-      random: this.#random.fork(`start ${process.boot} of ${process.name}`),
-      disk: new HangingDisk(this.diskHang, scheduler, process, this.#volume, profile.disk),
-      transport: network.transport(process),
-      peerClient: network.peerClient(process),
-      logger: this.world.loggerOf(process.name),
-      onPeers: (peers) => (process.listed = peers),
-      onFailure,
-      beforeBootstrap: async () => checks?.awaitInitialMembers(),
-      beforeStart: async (starting) => {
-        const describe = (url: string) => addresses.describe(process, url);
-        if (profile.isStatic) checks = new StaticMember(starting, describe, clock);
-        else process.found = unconfirmedPeers(starting, [this.url]);
-        options.mutate?.(starting);
-        this.world.clusters.observe(process, starting);
-        network.identify(process.id, process, starting.incarnations);
-        if (profile.keepsFiles) await checkOnlyVoter({ ...discoveryParts, member: starting });
+  #ports(onFailure: (error: Error) => void): LifecyclePorts<Member> {
+    const { name, zone } = this;
+    const answered = new Set<bigint>();
+    let advertised = '';
+    return {
+      settings: {
+        name,
+        zone,
+        lostCluster: [],
+        forceNewCluster: false,
+        initialCorruptCheck: false,
+        hasWalDir: false,
       },
-    }).catch(async (error: unknown) => {
-      this.#endMember('kill');
-      const isUnusable = (process.isDamaged && isDamage(error)) || isSupersededError(error);
-      throw isUnusable && !profile.isStatic ? await this.#replace(error, signal) : error;
-    });
-    process.member = member;
-    network.attach(process.id, process, member.peerHandler);
-    this.handler = this.#handlerOf(process, member);
-    if (!profile.isStatic) {
-      const parts = {
-        ...discoveryParts,
-        member,
-        voters: profile.voters,
-        clock,
-        logger: this.#logger,
-        onFound: (peers: readonly PeerAddress[]) => (process.found = peers),
-      };
-      void this.world.spawn(runRediscovery(parts));
-      if (options.hasRepairs) void this.world.spawn(runSecondClusterCheck(parts));
-    }
-    const stop = async (): Promise<void> => {
-      await member.handOver();
-      this.handler = null;
-      network.attach(process.id, process, null);
-      await member.stop();
-      process.hasLeft = member.hasLeft;
-      this.#endMember('kill');
+      policy: () => this.#policy(),
+      clock: this.#clockOf(this),
+      wallClock: () => EPOCH_MS + this.world.scheduler.nowMs,
+      random: this.#random,
+      logger: this.#logger,
+      network: this.#network(() => advertised, answered),
+      waiting: {
+        report: async () => {
+          if (this.process === null) for (const id of answered) this.seenClusters.add(id);
+          answered.clear();
+        },
+        openPeerPort: async (describe) => {
+          this.handler = { describe, admit: () => Promise.reject(new Error('it is no member')) };
+        },
+        closePeerPort: async () => void (this.handler = null),
+        closeProbes: async () => undefined,
+      },
+      folders: this.#folders(),
+      firstRevision: () => this.#raisedRevision(),
+      open: (resources) => this.#open((advertised = this.url), resources),
+      onRestarted: () => undefined,
+      onFailure,
     };
-    let stopping: Promise<void> | undefined;
-    return { member, stop: () => (stopping ??= stop()) };
   }
 
-  async #repairIfDue(trigger: RepairTrigger | null): Promise<void> {
-    const { process, world } = this;
-    if (process === null || process.isDamaged) return;
-    const { scheduler, profile } = world;
-    const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
-    if (trigger !== null) {
+  /** @param answered gets the IDs of the clusters with entries that answer while it has no data */
+  #network(advertised: () => string, answered: Set<bigint>): Network {
+    const { addresses, profile } = this.world;
+    const listed = async () =>
+      this.#initialCluster.flatMap(({ peerURLs }) => peerURLs).filter((url) => url !== this.url);
+    const describe = async (url: string, timeoutMs?: number) => {
+      const answer = await addresses.describe(this, url, timeoutMs);
+      const { cluster } = answer;
+      if (!this.process && cluster && isEstablished(cluster)) answered.add(cluster.clusterId);
+      return answer;
+    };
+    const discover = profile.isStatic ? listed : () => addresses.discover(this);
+    return {
+      discovery: () => ({ discover, describe }),
+      describePeer: (url) => describe(url),
+      admit: (url, args) => addresses.admit(this, url, args),
+      hasNewAddress: async () => advertised() !== this.url,
+    };
+  }
+
+  #folders(): DataFolders {
+    const replace = async (): Promise<void> => {
+      const seen = this.volume.files.get(SEEN_CLUSTER_FILE);
+      this.volume = new Volume(this.#random);
+      this.process = null;
+      if (seen) this.volume.files.set(SEEN_CLUSTER_FILE, seen);
+    };
+    return {
+      readMarker: (folder) => {
+        const files = (folder === 'current' ? this.volume : this.folders.get(SET_ASIDE))?.files;
+        return readMemberMarker({ path: '', readFile: async (name) => files?.get(name) ?? null });
+      },
+      writeFile: async (name, content) => void this.volume.files.set(name, content),
+      moveAside: () => {
+        this.#checkOtherCopy();
+        this.folders.set(SET_ASIDE, this.volume);
+        return replace();
+      },
+      discard: replace,
+      archive: async (suffix) => {
+        this.folders.set(`${SET_ASIDE}-${suffix}`, this.folders.get(SET_ASIDE)!);
+        this.folders.delete(SET_ASIDE);
+      },
+    };
+  }
+
+  /** Damaged files are given up only when others have all committed entries. */
+  #checkOtherCopy(): void {
+    if (!this.process?.isDamaged) return;
+    const { child, remaining } = this.process.cluster;
+    const isCopy = ({ isDamaged, disk }: MemberProcess) =>
+      !isDamaged && disk.lastIndex >= this.#committedAtStart;
+    const isSafe = child !== null || remaining.some(isCopy);
+    assertInvariant(isSafe, 'durability', () => `${this.name} gives up the last copy`);
+  }
+
+  async #open(url: string, resources: Resources): Promise<Site<Member>> {
+    const { scheduler, profile } = this.world;
+    const disk = new HangingDisk(this.diskHang, scheduler, this, this.volume, profile.disk);
+    if (!(await readMemberMarker(disk))?.created) this.process = null;
+    const { process } = this;
+    this.#committedAtStart = process?.cluster.invariants.highestCommit ?? 0;
+    if (process?.isRepairDue && !process.isDamaged) {
       const identity = { memberId: process.id, clusterId: process.cluster.id, initialMembers: [] };
       const data = await openMemberDisk(identity, disk);
       const { revision, appliedIndex } = data.keySpace.kv;
       const entries = data.loaded.entries.filter(({ index }) => index > appliedIndex);
       process.beforeRepair = { revision, entries };
+      process.isRepairDue = false;
       await data.close();
-      world.count('repair: begun');
+      this.world.count('repair: begun');
     }
-    await repairIfDue(trigger, {
+    return {
       disk,
-      logger: this.#logger,
-      newId: BigInt(1 + this.#random.below(2 ** 48 - 1)),
-      wallClock: () => EPOCH_MS + scheduler.nowMs,
-      describeCluster: () => Promise.reject(new Error('only the flag asks')),
-    });
+      peerURLs: [url],
+      restorer: () => (profile.hasBackups ? this.#restorer(disk) : null),
+      prepare: async (identity) => this.#host(identity, resources),
+    };
   }
 
-  /** Checks that its damaged files are given up only when others have all committed entries. */
-  async #replace(damage: Error, signal: AbortSignal | undefined): Promise<Error> {
-    const { id: memberId, cluster } = this.process as MemberProcess;
-    const { highestCommit } = cluster.invariants;
-    this.#logger.error({ err: damage }, 'the data of this member are damaged');
-    const error = await awaitReplacement(damage, {
-      memberId,
-      name: this.name,
-      voters: this.world.profile.voters,
-      clock: this.#clockOf(this),
-      discovery: this.#discovery(),
-      onWait: () => undefined,
-      signal,
+  #host(identity: NewIdentity, resources: Resources): MemberHost<Member> {
+    const { world } = this;
+    const { scheduler, profile, network } = world;
+    const process = this.#processOf(identity);
+    process.start();
+    const connections = new Connections(world, process);
+    process.connections = connections;
+    network.attach(connections.endpoint, process, null);
+    resources.add(() => {
+      process.hasLeft = process.member?.hasLeft ?? false;
+      this.#endMember('kill');
     });
-    const isCopy = ({ isDamaged, disk }: MemberProcess) =>
-      !isDamaged && disk.lastIndex >= highestCommit;
-    const isSafe = cluster.child !== null || cluster.remaining.some(isCopy);
-    assertInvariant(isSafe, 'durability', () => `${this.name} gives up the last copy`);
-    return error;
+    return {
+      options: this.#optionsOf(identity),
+      ports: {
+        clock: this.#clockOf(process),
+        random: this.#random.fork(`start ${this.boot} ${process.boot} of ${process.name}`),
+        disk: new HangingDisk(this.diskHang, scheduler, process, this.volume, profile.disk),
+        transport: connections.transport,
+        peerClient: connections.transport,
+        logger: world.loggerOf(process.name),
+      },
+      attach: async (member, handshake) => {
+        connections.handshake = handshake;
+        world.options.mutate?.(member);
+        if (world.checksConsensus) world.clusters.observe(process, member);
+      },
+      setPeers: (peers) => connections.setPeers(peers),
+      serve: async (member, answers) => {
+        process.member = member;
+        network.attach(connections.endpoint, process, member.peerHandler);
+        this.handler = profile.isStatic ? asStaticMember(member, answers) : answers;
+        resources.add(() => {
+          this.handler = null;
+          network.attach(connections.endpoint, process, null);
+          connections.reset(0);
+        });
+        return member;
+      },
+    };
   }
 
-  /** From the data directory, or from the other replicas. */
-  async #identity(formerPeerUrls: readonly string[], signal?: AbortSignal): Promise<NewIdentity> {
-    const { scheduler, profile, addresses, options } = this.world;
-    const disk = new HangingDisk(this.diskHang, scheduler, this, this.#volume, profile.disk);
-    const marker = await readMemberMarker(disk);
-    if (marker?.created) {
-      const { memberId, clusterId } = marker;
-      return { memberId, clusterId, initialMembers: [], joinedMembers: [] };
-    }
-    await assertNoData(disk);
-    this.process = null;
-    const { mutateJoiningMember = (parts) => parts } = options;
-    const clock = this.#clockOf(this);
-    const discovery = this.#discovery();
-    const answered = new Set<bigint>();
-    const describe: Discovery['describe'] = async (url) => {
-      const answer = await discovery.describe(url);
-      if (answer.cluster && isEstablished(answer.cluster)) answered.add(answer.cluster.clusterId);
-      return answer;
-    };
-    const joining = new JoiningMember(
-      mutateJoiningMember({
-        peerURLs: [this.url],
-        zone: this.zone,
-        policy: this.#policy(),
-        formerPeerUrls,
-        disk,
-        restorer: profile.hasBackups ? this.#restorer(disk, clock) : null,
-        onWait: async () => {
-          for (const id of answered) this.seenClusters.add(id);
-          answered.clear();
-        },
-        clock,
-        firstRevision: () => this.#raisedRevision(),
-        random: this.#random,
-        logger: this.#logger,
-        discovery: { ...discovery, describe },
-        admit: (url, args) => addresses.admit(this, url, args),
-      }),
-    );
-    this.handler = {
-      describe: () => joining.describe(),
-      admit: () => Promise.reject(new Error('it is no member yet')),
-    };
-    return joining.run(signal).finally(() => (this.handler = null));
+  get #initialCluster(): readonly InitialMember[] {
+    const own = this.world.replicas.filter(({ environment }) => environment === this.environment);
+    return this.#listed ?? own.map(({ name, url }) => ({ name, peerURLs: [url] }));
   }
 
   #policy(): Policy {
-    const { profile, replicas } = this.world;
-    if (!profile.isStatic) {
-      return { kind: 'selfManaged', voters: profile.voters, allowsBootstrap: true };
+    const { isStatic, voters, keepsFiles = false } = this.world.profile;
+    if (!isStatic) {
+      return { kind: 'selfManaged', voters, allowsBootstrap: true, leavesOnStop: keepsFiles };
     }
-    const listed = this.#listed ?? replicas.map(({ name, url }) => ({ name, peerURLs: [url] }));
-    const cluster = identifyCluster(listed, 'token');
+    const cluster = identifyCluster(this.#initialCluster, 'token');
     const memberId = cluster.members.find(({ name }) => name === this.name)?.id ?? 0n;
-    return { ...cluster, kind: 'static', state: this.clusterState, memberId };
+    return { kind: 'static', state: this.clusterState, bootstrap: { ...cluster, memberId } };
   }
 
-  #discovery(): Discovery {
-    const { profile, replicas, addresses } = this.world;
-    const discovery = addresses.discovery(this, this);
-    const urls =
-      this.#listed?.flatMap(({ peerURLs }) => peerURLs) ?? replicas.map(({ url }) => url);
-    const others = urls.filter((url) => url !== this.url);
-    return profile.isStatic ? listOf(others, (url) => discovery.describe(url)) : discovery;
-  }
-
-  #restorer(disk: Disk, clock: Clock): Restorer {
+  #restorer(disk: Disk): Restorer {
+    const clock = this.#clockOf(this);
     return new SimRestorer(this.backups, {
       disk,
       read: () => clock.sleep(this.#random.logUniform(1, 1_000)),
@@ -435,7 +430,7 @@ export class Replica extends Machine {
       const cluster = this.world.clusters.enter(this, identity);
       this.process = new MemberProcess(this.world, this, identity.memberId, cluster);
       cluster.processes.set(identity.memberId, this.process);
-      this.#volume.observer = this.process.disk;
+      if (this.world.checksConsensus) this.volume.observer = this.process.disk;
     }
     return this.process;
   }
@@ -455,29 +450,16 @@ export class Replica extends Machine {
     };
   }
 
-  #handlerOf(process: MemberProcess, member: Member): JoinHandler {
-    return {
-      describe: () => {
-        const isSilent = this.world.profile.isStatic && member.members().length === 0;
-        if (isSilent) throw new Error(NO_CLUSTER_YET);
-        return describeMember(member, [this.url]);
-      },
-      admit: (args) =>
-        admitReplica(member, args, (url) => this.world.addresses.describe(process, url)),
-    };
-  }
-
-  /** After a power failure, nothing refuses the connections of its peers. */
+  /** After a power failure, its peers notice the end of their connections later. */
   #endMember(mode: CrashMode): void {
-    const { scheduler, network } = this.world;
+    const { scheduler, network, profile } = this.world;
     const { process } = this;
-    this.handler = null;
-    if (process === null || process.status === 'down') return;
+    if (!process?.connections) return;
+    network.attach(process.connections.endpoint, process, null);
+    process.connections.reset(mode === 'kill' ? 0 : profile.raft.electionTimeoutMs);
     process.crash();
-    process.member = null;
-    process.listed = process.found = [];
+    process.member = process.connections = null;
     scheduler.dropBacklog(process);
-    if (mode === 'kill') network.attach(process.id, process, null);
   }
 
   #clockOf(machine: Machine): SimClock {
@@ -485,4 +467,14 @@ export class Replica extends Machine {
     const fault = { offsetMs: random.real(0, 1e6), rate: random.real(0.98, 1.02), jitterMs: 0.5 };
     return new SimClock(this.world.scheduler, machine, random, fault);
   }
+}
+
+/** A static member describes only its cluster, and only when it has data. */
+function asStaticMember(member: Member, answers: JoinHandler): JoinHandler {
+  const describe = () => {
+    if (member.members().length === 0) throw new Error(NO_CLUSTER_YET);
+    const { id, peerURLs, cluster } = answers.describe();
+    return { ...NO_ANSWER, id, peerURLs, cluster };
+  };
+  return { describe, admit: () => Promise.reject(new Error('it has no service Join')) };
 }

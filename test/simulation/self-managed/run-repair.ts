@@ -52,7 +52,6 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   const drawn = drawRepair(new SeededRandom(BigInt(options.seed)));
   const world = new World({
     ...options,
-    hasRepairs: true,
     profile: { ...drawn, ...options.profile },
   });
   const { profile, random, clusters } = world;
@@ -140,7 +139,7 @@ async function runOperator(world: World, latest: () => Cluster): Promise<void> {
       repairing = replica;
       const { outgoingVoters } = member.consensus.configuration;
       world.count(outgoingVoters ? 'repair: during a joint change' : 'repair: requested');
-      member.stopForRepair();
+      replica.repair();
     });
   }
 }

@@ -1,6 +1,7 @@
 // What random seeds have found, step by step.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Member } from '../../../src/member/member.js';
 import { writeAndRead } from './clients.js';
 import { AFFLICTIONS } from './outage.js';
 import { calm, type Profile } from './profile.js';
@@ -22,6 +23,33 @@ test('a leader whose heartbeats arrive and whose entries are lost gives way', as
 
   await world.until('another leader', () => (world.leader ?? former) !== former, 20_000);
   assert.ok(await world.finish('a write', writeAndRead(world, world.leader as Replica)));
+});
+
+test('the cluster goes on when all addresses change under its running processes', async () => {
+  const world = await startWorld();
+  const ids = () => world.replicas.map(({ process }) => process?.id);
+  const before = ids();
+  for (const replica of world.replicas) replica.changeAddress();
+
+  const isListed = ({ isReady, url }: Replica) =>
+    isReady && world.leader?.serving?.members().some(({ peerURLs }) => peerURLs.includes(url));
+  await world.until('the new addresses are recorded', () => world.replicas.every(isListed));
+  assert.ok(await world.finish('a write', writeAndRead(world, world.leader as Replica)));
+  assert.deepEqual(ids(), before);
+});
+
+test('a member warns while its discovery lacks another member', async () => {
+  const world = await startWorld();
+  const [first, hidden] = world.replicas as [Replica, Replica];
+  const warnings = () =>
+    Member.inspect(first.serving!)
+      .reporter.findings()
+      .map(({ message }) => message);
+  first.hiddenUrls.add(hidden.url);
+  await world.until('the warning', () => warnings().length > 0);
+  assert.deepEqual(warnings(), ['r1: its --join does not show r2']);
+  first.hiddenUrls.clear();
+  await world.until('its end', () => warnings().length === 0);
 });
 
 /** The last replica of one cluster has kept its files, and three others run a newer cluster. */

@@ -1,7 +1,8 @@
-import type { JoiningMemberParts } from '../../../src/bootstrap/joining-member.js';
+import type { Discovery } from '../../../src/lifecycle/survey.js';
+import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
 import { asError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { Network } from '../../../src/testing/simulation/network.js';
+import { Network, type NetworkOptions } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
@@ -16,17 +17,33 @@ const MAX_REPLICAS = 14;
 export interface WorldOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
   readonly profile?: Partial<Profile>;
-  /** Leaders look for other clusters, which only changes something after a repair. */
-  readonly hasRepairs?: boolean;
+  /** False if disks forget what they have stored, so that Raft's invariants cannot hold. */
+  readonly checksConsensus?: boolean;
   /** Builds a bug into each member before it starts. */
   readonly mutate?: (member: Member) => void;
-  /** Builds a bug into each replica without data. */
-  readonly mutateJoiningMember?: (parts: JoiningMemberParts) => JoiningMemberParts;
+  /** Builds a bug into each process. */
+  readonly mutatePorts?: (ports: Ports, replica: Replica) => Ports;
+}
+
+export type Ports = LifecyclePorts<Member>;
+
+/** A bug in what a process sees of the others. */
+export function mutateDiscovery(
+  mutate: (discovery: Discovery, replica: Replica) => Partial<Discovery>,
+): NonNullable<WorldOptions['mutatePorts']> {
+  return (ports, replica) => {
+    const discovery = (signal: AbortSignal): Discovery => {
+      const original = ports.network.discovery(signal);
+      return { ...original, ...mutate(original, replica) };
+    };
+    return { ...ports, network: { ...ports.network, discovery } };
+  };
 }
 
 /** Simulated replicas that manage their cluster themselves, controlled by a seed. */
 export class World extends Timeline {
   readonly profile: Profile;
+  readonly checksConsensus: boolean;
   readonly links: ObservedLinks;
   readonly network: Network;
   readonly addresses: Addresses;
@@ -41,6 +58,8 @@ export class World extends Timeline {
   readonly askedVoters: Set<number>;
   /** Called with everything that is counted, such as each log message. */
   onCounted: (what: string) => void = () => undefined;
+  /** Whether a process may fail with this error. It is then started again. */
+  isExpected: (replica: Replica, error: Error) => boolean = () => false;
   /** Positions in the network that no replica has. */
   readonly #freeIndexes = Array.from({ length: MAX_REPLICAS }, (_, index) => index);
   #created = 0;
@@ -50,24 +69,28 @@ export class World extends Timeline {
     const { scheduler, random } = this;
     this.profile = { ...drawProfile(random.fork('profile')), ...options.profile };
     const { network, voters } = this.profile;
+    this.checksConsensus = options.checksConsensus ?? true;
     this.votersOption = voters;
     this.askedVoters = new Set([voters]);
     this.links = new ObservedLinks(scheduler, MAX_REPLICAS, random.fork('network'), network);
     this.addresses = new Addresses(this);
     this.clusters = new Clusters(this);
     const processOf = (machine: unknown) => machine as MemberProcess;
+    const observer: NetworkOptions['observer'] = {
+      onRequest: (from, ...request) =>
+        processOf(from).cluster.invariants.onRequest(processOf(from), ...request),
+      onReply: (from, ...reply) =>
+        processOf(from).cluster.invariants.onReply(processOf(from), ...reply),
+    };
     this.network = new Network({
       scheduler,
       links: this.links,
       silenceMs: this.profile.raft.electionTimeoutMs,
-      accepts: (from, to) => processOf(to).accepts(processOf(from)),
-      observer: {
-        onRequest: (from, ...request) =>
-          processOf(from).cluster.invariants.onRequest(processOf(from), ...request),
-        onReply: (from, ...reply) =>
-          processOf(from).cluster.invariants.onReply(processOf(from), ...reply),
-      },
+      accepts: (from, to) =>
+        processOf(to).connections?.handshake.checkRequest(processOf(from).id) === null,
+      ...(this.checksConsensus && { observer }),
     });
+    if (!this.checksConsensus) return;
     scheduler.afterEvent = (machine) => {
       if (!(machine instanceof MemberProcess) || machine.member === null) return;
       machine.cluster.invariants.check(machine, raftOf(machine.member));

@@ -1,0 +1,138 @@
+/* The lineage of the data, as the state machine stores it. */
+import type { Logger } from '../lib/logger.js';
+import type { StateRecord } from '../rpc/generated/raftkv.store.js';
+
+/** A member that has missed more repairs is not recognized as a former one. */
+const MAX_ANCESTORS = 16;
+/** For `restoredFrom` and for `restores`. Each batch of changes writes them with the state. */
+const MAX_PAST_TIMELINES = 8;
+/** The assumed limit of a cluster, on average since its revision was last raised. */
+const MAX_WRITES_PER_SECOND = 100_000;
+/** The start of 2025. */
+const EPOCH_MS = 1_735_689_600_000;
+/** Lua's JSON writes 14 digits. The clock reaches this in the year 2056. */
+const LONG_REVISION = 10 ** 14;
+/** What is added to a revision that is ahead of the clock. */
+const FALLBACK_RAISE = 1_000_000_000;
+
+/** The replicated part of Timeline in src/member/identity/cluster-identity.ts. */
+export interface TimelineRecord {
+  readonly id: bigint;
+  readonly origin: bigint;
+  readonly ancestors: readonly bigint[];
+  /** See StateRecord in proto/store.proto. */
+  readonly ancestorAuthVersions: readonly number[];
+  /**
+   * The timelines of the backups that the cluster has restored, and those that it passed over. They
+   * are not `ancestors`, because their members may be alive with newer data, and must not give way.
+   */
+  readonly restoredFrom: readonly bigint[];
+  /**
+   * The descendants of `id` that restores into the running cluster have begun, the newest first.
+   * The log continues in them, so members still compare `id`. Backups name the newest.
+   */
+  readonly restores: readonly bigint[];
+}
+
+export function readTimeline(state: StateRecord): TimelineRecord {
+  return {
+    id: state.timelineId,
+    origin: state.timelineOrigin,
+    ancestors: state.timelineAncestors,
+    ancestorAuthVersions: state.ancestorAuthVersions,
+    restoredFrom: state.timelineRestoredFrom,
+    restores: state.timelineRestores,
+  };
+}
+
+/** The reverse of `readTimeline`. */
+export function timelineFields(timeline: TimelineRecord) {
+  return {
+    timelineId: timeline.id,
+    timelineOrigin: timeline.origin,
+    timelineAncestors: timeline.ancestors,
+    ancestorAuthVersions: timeline.ancestorAuthVersions,
+    timelineRestoredFrom: timeline.restoredFrom,
+    timelineRestores: timeline.restores,
+  };
+}
+
+/** The timeline that backups name, and then its past, the parent first. Each appears once. */
+export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigint[] {
+  const { restores, id, ancestors, restoredFrom } = timeline;
+  return [...new Set([...restores, id || clusterId, ...ancestors, ...restoredFrom])];
+}
+
+/** Why a timeline begins. */
+export type TimelineCause =
+  /** `authVersion` is the version of the users and roles against which the caller was checked. */
+  | { readonly kind: 'repair'; readonly id: bigint; readonly authVersion: number }
+  /** A new cluster is created from a backup. Its members agree on the ID later. */
+  | { readonly kind: 'restore'; readonly origin: bigint; readonly from: readonly bigint[] }
+  | { readonly kind: 'liveRestore'; readonly id: bigint; readonly from: bigint };
+
+/**
+ * Returns the first state of a timeline. If the revision jumps, all earlier ones count as
+ * compacted, so that a client which continues a watch gets an error and reads its keys again.
+ */
+export function beginTimeline(
+  state: StateRecord,
+  revision: number,
+  cause: TimelineCause,
+): StateRecord {
+  const parent = readTimeline(state);
+  const timeline = timelineFields({ ...parent, ...lineageAfter(parent, cause) });
+  const compactRevision = revision > state.revision ? revision : state.compactRevision;
+  return { ...state, ...timeline, revision, compactRevision };
+}
+
+function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<TimelineRecord> {
+  const latest = (ids: readonly bigint[]) =>
+    [...new Set(ids)].filter((id) => id !== 0n).slice(0, MAX_PAST_TIMELINES);
+  switch (cause.kind) {
+    case 'restore':
+      return { origin: cause.origin, restoredFrom: latest(cause.from) };
+    case 'liveRestore':
+      return {
+        restores: latest([cause.id, ...parent.restores]),
+        restoredFrom: latest([cause.from, ...parent.restoredFrom]),
+      };
+    case 'repair': {
+      const versions = parent.ancestorAuthVersions;
+      const replaced = [
+        ...[...parent.restores, parent.id].map((id) => ({ id, authVersion: cause.authVersion })),
+        ...parent.ancestors.map((id, place) => ({ id, authVersion: versions[place] ?? 0 })),
+      ]
+        // A repair is repeated after a crash, and then finds its own ID.
+        .filter(({ id }) => id !== 0n && id !== cause.id)
+        .slice(0, MAX_ANCESTORS);
+      return {
+        id: cause.id,
+        ancestors: replaced.map(({ id }) => id),
+        ancestorAuthVersions: replaced.map(({ authVersion }) => authVersion),
+        restores: [],
+      };
+    }
+  }
+}
+
+/**
+ * The revision at which a new timeline continues. It does not know all revisions that the earlier
+ * ones have used, and the same backup may be restored twice, but fencing tokens must keep rising.
+ * So the revision jumps to a number that grows with the time, faster than a cluster can write.
+ *
+ * @param known the highest known revision of the earlier timeline. 0: none
+ * @param nowMs milliseconds since 1970
+ */
+export function raisedRevision(known: number, nowMs: number, logger: Logger): number {
+  // Release 0.2.0 raised revisions to the time in microseconds. Such a cluster stays on that scale.
+  const scaled =
+    known < LONG_REVISION ? (nowMs - EPOCH_MS) * (MAX_WRITES_PER_SECOND / 1000) : nowMs * 1000;
+  const revision = Math.floor(scaled);
+  if (revision > known) return revision;
+  logger.warn(
+    { revision: known, nowMs },
+    'the clock is behind the revision, so fencing tokens may repeat',
+  );
+  return known + FALLBACK_RAISE;
+}

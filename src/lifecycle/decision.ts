@@ -1,0 +1,176 @@
+import type { Choice } from '../backup/restore/offers.js';
+import type { ConfigError } from '../config/errors.js';
+import type { SelfManagementConfig } from '../config/self-management.js';
+import type { Bootstrap } from '../config/server-config.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { RaftkvError } from '../lib/errors.js';
+import { MemberError } from '../member/errors.js';
+import type { MemberOptions } from '../member/options.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { Answer, MemberAnswer } from './survey.js';
+
+/* What `decide` receives, and what it returns. */
+
+/** `--join`: the replicas agree on the first members, and the cluster admits later ones. */
+export interface SelfManagedPolicy extends SelfManagementConfig {
+  readonly kind: 'selfManaged';
+}
+
+/** `--initial-cluster`: the members and their IDs are given, as in etcd. */
+export interface StaticPolicy {
+  readonly kind: 'static';
+  readonly state: 'new' | 'existing';
+  /** An error matters only to a process without data. */
+  readonly bootstrap: Bootstrap | ConfigError;
+}
+
+export type Policy = SelfManagedPolicy | StaticPolicy;
+
+/** The options of a process that do not change while it runs. */
+export interface Settings {
+  readonly name: string;
+  readonly zone: string;
+  readonly lostCluster: readonly string[];
+  readonly forceNewCluster: boolean;
+  readonly initialCorruptCheck: boolean;
+  readonly hasWalDir: boolean;
+}
+
+/** What a process needs to start its member. The lists are empty if the member has data. */
+export type NewIdentity = Pick<
+  MemberOptions,
+  'memberId' | 'clusterId' | 'initialMembers' | 'firstRevision'
+> & { readonly joinedMembers: readonly MemberRecord[] };
+
+/** A process without data, and what it remembers of earlier surveys. */
+export interface JoiningState {
+  readonly name: 'joining';
+  /** What this process answers. That includes its backups. */
+  readonly own: Replica;
+  /** The latest answers of all surveys, the oldest first. */
+  readonly recent: readonly Answer[];
+  /** Whether another process has ever answered that it has a place with backups. */
+  readonly hasSeenOffer: boolean;
+  /** The id of a cluster that this replica has seen, in hexadecimal. */
+  readonly seenCluster: string | null;
+}
+
+export interface Wait {
+  readonly kind: 'wait';
+  readonly reason: string;
+  /** The replica still agrees to its proposal. */
+  readonly isProposing?: boolean;
+  /** The start fails with this reason, unless it passes soon. */
+  readonly isLimited?: boolean;
+}
+
+export type JoiningDecision =
+  | Wait
+  /** Agree to a bootstrap by the first of `proposal`. Without `bootstrapper`: by this replica. */
+  | {
+      readonly kind: 'propose';
+      readonly proposal: readonly string[];
+      readonly bootstrapper: Answer | undefined;
+    }
+  /** Ask one of these members to add this replica. */
+  | { readonly kind: 'request'; readonly members: readonly MemberAnswer[] }
+  /** Start without data, as a member that the cluster lists. */
+  | {
+      readonly kind: 'join';
+      readonly clusterId: bigint;
+      readonly memberId: bigint;
+      readonly members: readonly MemberRecord[];
+    }
+  /** Start as one of the first members. The process chooses the values that are missing. */
+  | {
+      readonly kind: 'bootstrap';
+      readonly members: readonly MemberRecord[];
+      readonly clusterId?: bigint;
+      readonly firstRevision?: number;
+    }
+  /** Create a cluster with a random id from the backup. The other members join it. */
+  | {
+      readonly kind: 'restore';
+      readonly members: readonly MemberRecord[];
+      readonly choice: Choice;
+    };
+
+export function wait(reason: string): Wait {
+  return { kind: 'wait', reason };
+}
+
+/** A member that runs, or has loaded its data and is about to start. */
+export interface MemberState {
+  readonly name: 'member';
+  /** What it answers. */
+  readonly own: Omit<MemberAnswer, 'url'>;
+  /** Its data directory, for messages. */
+  readonly dataPath: string;
+  /** See `AuthStore.version`. It is 0 while authentication is disabled. */
+  readonly authVersion: number;
+  /** It has no entries, or only a backup that can be restored again. */
+  readonly hasNothingToLose: boolean;
+  /** Whether it has had a leader since its start. */
+  readonly hasHadLeader: boolean;
+  /** For how many election timeouts it has run. */
+  readonly runningTimeouts: number;
+  /**
+   * A replica that starts at a new address may be a copy that is meant for another cluster. So it
+   * does not use the listed URLs of these peers until its own discovery has shown the cluster.
+   */
+  readonly unconfirmedPeers: readonly bigint[];
+}
+
+export type MemberDecision = { readonly kind: 'leave'; readonly reason: RaftkvError } | Stay;
+
+/** The member stays. The other fields are what the survey has shown. */
+export interface Stay {
+  readonly kind: 'stay';
+  /** The members that have answered, with their present URLs. */
+  readonly peers: readonly PeerAddress[];
+  /** Discovery has shown an unconfirmed peer at its listed address. */
+  readonly isConfirmed: boolean;
+  /** The members that have answered only at addresses that discovery lacks. */
+  readonly undiscovered: readonly bigint[];
+  readonly secondCluster: MemberAnswer | undefined;
+  /** A repair that the member ignores. */
+  readonly outdatedRepair: Answer | undefined;
+  /** A member of another cluster that works, while this cluster has lost its majority. */
+  readonly otherLeader: Answer | undefined;
+}
+
+/** A replica whose member cannot start, because its data are damaged or superseded. */
+export interface UnusableState {
+  readonly name: 'unusable';
+  /** Null if it cannot be read either. */
+  readonly memberId: bigint | null;
+  readonly memberName: string;
+  readonly error: Error;
+}
+
+export type UnusableDecision =
+  /** The next survey also asks these URLs. */
+  | (Wait & { readonly leaderUrls: readonly string[] })
+  | { readonly kind: 'setAside' }
+  /** There is no other replica that could replace the data. */
+  | { readonly kind: 'fail' };
+
+/** A member that has nothing to lose gives up its cluster. Its data are deleted. */
+export class AbandonedClusterError extends MemberError {
+  constructor(message: string) {
+    super('MEMBER_CANNOT_JOIN', message);
+  }
+}
+
+export class AddressChangedError extends MemberError {
+  constructor() {
+    super('MEMBER_STOPPED', 'restarting the member, because this machine has a new address');
+  }
+}
+
+/** Whether a member has stopped because the cluster knows a later incarnation of it. */
+export function isSupersededError(thrown: unknown): boolean {
+  if (!(thrown instanceof MemberError)) return false;
+  return thrown.code === 'MEMBER_DATA_COPIED' || thrown.code === 'MEMBER_DATA_LOST';
+}

@@ -1,0 +1,147 @@
+import type { Clock } from '../lib/clock.js';
+import { formatId } from '../lib/ids.js';
+import { UPGRADE_THROUGH_BRIDGE, VERSION } from '../lib/version.js';
+import { isSameCluster, relate } from '../member/identity/cluster-identity.js';
+import type { MemberIdentity } from '../member/identity/member-identity.js';
+import { REMOVED_TEXT } from '../member/membership/membership.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { Introduction } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
+import { Status } from '../rpc/status.js';
+import type { Caller, Handshake, HandshakeAnswer } from '../transport/handshake.js';
+
+/** Callers that are not members must not cause more than one survey in this time. */
+const ASK_INTERVAL_MS = 1_000;
+
+/* Callers act on the exact texts of these two refusals, and of REMOVED_TEXT. */
+const REPLACED = 'the cluster was repaired without the member that calls';
+const FORGOTTEN = 'the leader has lost the entry that added the member that calls';
+
+const OTHER_TIMELINE =
+  'timeline mismatch: the cluster was bootstrapped or restored again, and only one of the two ' +
+  'members has its new data; see docs/how-to/runbooks.md, "Members of another timeline"';
+
+export interface HandshakeParts {
+  readonly memberId: bigint;
+  readonly identity: Pick<
+    MemberIdentity,
+    | 'clusterId'
+    | 'timeline'
+    | 'credentialsFor'
+    | 'accepts'
+    | 'latestIncarnation'
+    | 'reportIfForgotten'
+    | 'onForgottenBy'
+  >;
+  readonly clock: Clock;
+  readonly isRemoved: (id: bigint) => boolean;
+  /** The other members, including those whose addition is not committed yet. */
+  readonly peers: () => readonly PeerAddress[];
+  /** Asks the peers for the members, because this one may lag behind. Null if none answers. */
+  readonly askForMembers: () => Promise<readonly PeerAddress[] | null>;
+  /** Called when a peer claims that a repair has replaced the cluster of this member. */
+  readonly onRepairClaimed: () => void;
+}
+
+/** The checks that two members make when a connection between them opens. */
+export class MemberHandshake implements Handshake {
+  #askedAt = -Infinity;
+  #askedMembers: Promise<readonly PeerAddress[] | null> = Promise.resolve(null);
+
+  constructor(private readonly parts: HandshakeParts) {}
+
+  introduce(toId: bigint, isForEntries: boolean): Introduction {
+    const credentials = this.parts.identity.credentialsFor(toId);
+    return { ...credentials, toId, version: VERSION, isForEntries, skipsVersion1: true };
+  }
+
+  async answer(theirs: Introduction, caller: Caller): Promise<HandshakeAnswer> {
+    const { identity } = this.parts;
+    const { fromId, isForEntries, incarnation } = theirs;
+    const mismatch = this.#findMismatch(theirs);
+    if (mismatch) return { refusal: mismatch };
+    if (identity.reportIfForgotten(theirs)) return { refusal: denied(FORGOTTEN) };
+    const problem = await this.#checkMembership(theirs, caller);
+    if (problem !== null) return { refusal: denied(problem) };
+
+    const published = identity.latestIncarnation(fromId);
+    const isOtherProcess = incarnation && published && published.id !== incarnation.id;
+    const isCopy = isOtherProcess && (await caller.isRunning(published.id));
+    const introduction = this.introduce(fromId, isForEntries);
+    if (!isCopy) return { introduction, refusal: this.#compareIncarnations(theirs) ?? undefined };
+    // A caller stops when a peer knows another incarnation of it with the same number.
+    return {
+      introduction: { ...introduction, knownIncarnation: { ...incarnation, id: published.id } },
+      refusal: denied(
+        'the member already runs in another process, and the caller has a copy of its data',
+      ),
+    };
+  }
+
+  checkAnswer(theirs: Introduction): CallStatus | null {
+    return this.#findMismatch(theirs) ?? this.#compareIncarnations(theirs);
+  }
+
+  onRefused(peer: bigint, reason: string): void {
+    if (reason === REPLACED) this.parts.onRepairClaimed();
+    if (reason === FORGOTTEN) this.parts.identity.onForgottenBy(peer);
+  }
+
+  checkRequest(peer: bigint): string | null {
+    return this.parts.isRemoved(peer) ? REMOVED_TEXT : null;
+  }
+
+  /** Why an introduction is not meant for this member. */
+  #findMismatch(theirs: Introduction): CallStatus | null {
+    const { memberId, identity } = this.parts;
+    const { fromId, toId } = theirs;
+    const mismatch = (message: string) => ({ code: Status.FAILED_PRECONDITION, message });
+    if (relate(identity, theirs) === 'predecessor') return mismatch(REPLACED);
+    // etcd's text. Its tools show it when a member is started with another cluster's addresses.
+    if (theirs.clusterId !== identity.clusterId) return mismatch('cluster ID mismatch');
+    if (!isSameCluster(identity, theirs)) return mismatch(OTHER_TIMELINE);
+    if (!theirs.skipsVersion1) {
+      return mismatch(`a member runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
+    }
+    const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
+    if (toId !== memberId) {
+      return mismatch(`this is member ${own}, member ${caller} looks for ${wanted}`);
+    }
+    return fromId === memberId ? mismatch(`both ends claim to be member ${own}`) : null;
+  }
+
+  /** Why a caller is not the member that it claims to be. */
+  async #checkMembership(theirs: Introduction, caller: Caller): Promise<string | null> {
+    const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
+    const { fromId } = theirs;
+    if (isRemoved(fromId)) {
+      // A caller of release 0.3.0 stops at REMOVED_TEXT without checking whether it may be wrong.
+      const own = identity.credentialsFor(fromId);
+      const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
+      return isCertain ? REMOVED_TEXT : 'the member was removed, but perhaps in another timeline';
+    }
+    const checkAgainst = (members: readonly PeerAddress[]): string | null => {
+      const listed = members.find(({ id }) => id === fromId);
+      if (!listed) return `member ${formatId(fromId)} does not belong to this cluster`;
+      const reason = caller.checkCertificate(listed.peerURLs);
+      return reason && `not member ${formatId(fromId)}: ${reason}`;
+    };
+    const problem = checkAgainst(peers());
+    if (problem === null) return null;
+    if (clock.now() - this.#askedAt >= ASK_INTERVAL_MS) {
+      this.#askedAt = clock.now();
+      this.#askedMembers = askForMembers();
+    }
+    const current = await this.#askedMembers;
+    return current ? checkAgainst(current) : problem;
+  }
+
+  #compareIncarnations(theirs: Introduction): CallStatus | null {
+    if (this.parts.identity.accepts(theirs)) return null;
+    return denied('a later incarnation of one of the members is known');
+  }
+}
+
+function denied(message: string): CallStatus {
+  return { code: Status.PERMISSION_DENIED, message };
+}

@@ -1,0 +1,242 @@
+import type { Choice, Restorer } from '../backup/restore/offers.js';
+import { requireBootstrap } from '../config/server-config.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { Clock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import type { Logger } from '../lib/logger.js';
+import type { Random } from '../lib/random.js';
+import { MemberError } from '../member/errors.js';
+import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { Disk } from '../storage/disk.js';
+import { decide } from './decide.js';
+import {
+  AddressChangedError,
+  type JoiningDecision,
+  type NewIdentity,
+  type Policy,
+  type Settings,
+  type Wait,
+  wait,
+} from './decision.js';
+import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
+import {
+  type Answer,
+  DESCRIBE_TIMEOUT_MS,
+  type Discovery,
+  hasAnswers,
+  hasCluster,
+  isEstablished,
+  type MemberAnswer,
+  NO_ANSWER,
+  type Survey,
+  survey,
+  urlOf,
+} from './survey.js';
+
+const MIN_PAUSE_MS = 50;
+const MAX_PAUSE_MS = 500;
+/** The length of a limited wait: the peers may be busy, or may not have applied an addition yet. */
+const JOIN_TIMEOUT_MS = 2_000;
+const MAX_RECENT_ANSWERS = 64;
+/** On a busy machine, the connections of many replicas that all ask each other take this long. */
+const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
+
+export interface JoiningMemberParts extends Pick<Settings, 'zone' | 'lostCluster'> {
+  readonly policy: () => Policy;
+  readonly peerURLs: readonly string[];
+  readonly clock: Clock;
+  /** Of a self-managed cluster that this replica creates. */
+  readonly firstRevision: () => number;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly disk: Pick<Disk, 'readFile' | 'writeFile'>;
+  readonly discovery: Discovery;
+  /** Further addresses to ask. */
+  readonly formerPeerUrls: readonly string[];
+  /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
+  readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
+  readonly hasNewAddress: () => Promise<boolean>;
+  /** Null if it has no place with backups, or must begin empty. */
+  readonly restorer: Restorer | null;
+  /** Called before each pause, and before a restore. */
+  readonly onWait: (reason: string) => Promise<void>;
+}
+
+/**
+ * A process without data. It asks the others, and does what `decide` says, until it has a cluster.
+ *
+ * Invariant: the id of a replica belongs to one proposal and one bootstrapper, the replica that
+ * creates the cluster. A replica that agrees to others draws a new id, so a bootstrapper that is
+ * slow, or returns after a crash, cannot count on it any more. No bootstrapper has a majority
+ * alone, unless one voter is wanted.
+ */
+export class JoiningMember {
+  #id: bigint;
+  /** The proposal and the bootstrapper to which the id belongs. */
+  #promised: readonly string[] = [];
+  #bootstrapperId = 0n;
+  #isProposing = false;
+  #recent: readonly Answer[] = [];
+  #hasSeenOffer = false;
+  #seenCluster: string | null = null;
+
+  constructor(private readonly parts: JoiningMemberParts) {
+    const policy = parts.policy();
+    const isStatic = policy.kind === 'static';
+    this.#id = isStatic ? requireBootstrap(policy).memberId : randomId(parts.random);
+  }
+
+  /** The answer to other processes. It must not be given after `run` has resolved. */
+  describe(): Replica {
+    const policy = this.parts.policy();
+    return {
+      ...NO_ANSWER,
+      id: this.#id,
+      peerURLs: this.parts.peerURLs,
+      proposal: this.#isProposing ? this.#promised : [],
+      bootstrapperId: this.#bootstrapperId,
+      restore: this.parts.restorer?.offer,
+      zone: this.parts.zone,
+      lostClusters: this.parts.lostCluster,
+      voters: policy.kind === 'static' ? 0 : policy.voters,
+    };
+  }
+
+  /** @throws the errors of `decide`, MemberError MEMBER_CANNOT_JOIN, or the reason of `signal` */
+  async run(signal?: AbortSignal): Promise<NewIdentity> {
+    const { clock, discovery, onWait, formerPeerUrls } = this.parts;
+    let known: readonly string[] = [];
+    let deadline = Infinity;
+    let timeoutMs = DESCRIBE_TIMEOUT_MS;
+    for (let pauseMs = nextPauseMs(0); ; pauseMs = nextPauseMs(pauseMs)) {
+      const askedAt = clock.now();
+      const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
+      signal?.throwIfAborted();
+      if (hasAnswers(found) && (await this.parts.hasNewAddress())) throw new AddressChangedError();
+      // A replica counts as long as it answers, also if discovery loses it.
+      known = found.answers.map(({ url }) => url);
+      // A bootstrap needs all answers anyway. Calls that time out would only be repeated.
+      const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
+      timeoutMs = needsTime
+        ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)
+        : DESCRIBE_TIMEOUT_MS;
+      await this.#learn(found);
+      const outcome = await this.#act(found);
+      if (!('reason' in outcome)) return outcome;
+      const { reason, isProposing = false, isLimited } = outcome;
+      this.#isProposing = isProposing;
+      deadline = isLimited ? Math.min(deadline, clock.now() + JOIN_TIMEOUT_MS) : Infinity;
+      if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
+      await onWait(reason);
+      await clock.sleep(pauseMs, signal);
+    }
+  }
+
+  async #learn(found: Survey): Promise<void> {
+    const { policy, disk, restorer } = this.parts;
+    const { answers, withOwnId } = found;
+    this.#recent = [...this.#recent, ...answers, ...withOwnId].slice(-MAX_RECENT_ANSWERS);
+    this.#hasSeenOffer ||= answers.some(({ restore }) => restore);
+    const id = (await disk.readFile(SEEN_CLUSTER_FILE))?.toString().trim();
+    const clusters = answers.flatMap(({ cluster }) => cluster ?? []);
+    if (clusters.length > 0) this.#isProposing = false;
+    const established = clusters.filter(isEstablished);
+    const [seen] = established;
+    if (seen === undefined) {
+      await restorer?.refresh();
+    } else if (policy().kind === 'selfManaged') {
+      const isListed = established.some(({ members }) => members.some(({ id }) => id === this.#id));
+      // A bootstrap that this replica has agreed to must not count on it any more.
+      if (!isListed && this.#promised.length > 0) this.#promise([], undefined);
+      if (id !== formatId(seen.clusterId)) await recordSeenCluster(disk, seen.clusterId);
+    }
+    this.#seenCluster = id ?? null;
+  }
+
+  async #act(found: Survey): Promise<NewIdentity | Wait> {
+    const state = {
+      name: 'joining',
+      own: this.describe(),
+      recent: this.#recent,
+      hasSeenOffer: this.#hasSeenOffer,
+      seenCluster: this.#seenCluster,
+    } as const;
+    const decision = decide(state, found, this.parts.policy());
+    switch (decision.kind) {
+      case 'wait':
+        return decision;
+      case 'propose':
+        this.#promise(decision.proposal, decision.bootstrapper);
+        return this.#act(found);
+      case 'request':
+        return this.#request(decision.members);
+      case 'join':
+        return this.#join(decision.memberId, decision);
+      case 'bootstrap':
+        return this.#bootstrap(decision);
+      case 'restore':
+        return this.#restore(decision.members, decision.choice);
+    }
+  }
+
+  #promise(proposal: readonly string[], bootstrapper: Answer | undefined): void {
+    const isKept =
+      proposal.join() === this.#promised.join() &&
+      (bootstrapper?.id ?? this.#id) === this.#bootstrapperId;
+    if (!isKept && this.#promised.length > 0) this.#id = randomId(this.parts.random);
+    this.#promised = proposal;
+    this.#bootstrapperId = bootstrapper?.id ?? this.#id;
+    this.#isProposing = true;
+  }
+
+  async #request(members: readonly MemberAnswer[]): Promise<NewIdentity | Wait> {
+    const { random, peerURLs, admit } = this.parts;
+    const { url, cluster } = members[random.below(members.length)] as MemberAnswer;
+    // An earlier request was successful without a response, and the leader has given up on the id.
+    if (cluster.removedIds.includes(this.#id)) this.#id = randomId(random);
+    try {
+      return this.#join(this.#id, await admit(url, { id: this.#id, peerURLs }));
+    } catch (thrown) {
+      return wait(`${url} has not added this replica: ${asError(thrown).message}`);
+    }
+  }
+
+  #join(memberId: bigint, cluster: Pick<ClusterDescription, 'clusterId' | 'members'>): NewIdentity {
+    const { clusterId, members } = cluster;
+    this.parts.logger.info({ clusterId: formatId(clusterId) }, 'joining a cluster');
+    return { memberId, clusterId, initialMembers: [], joinedMembers: members };
+  }
+
+  #bootstrap(decision: JoiningDecision & { readonly kind: 'bootstrap' }): NewIdentity {
+    const { policy, random, logger, firstRevision } = this.parts;
+    const { members, clusterId = randomId(random) } = decision;
+    const fields = { clusterId: formatId(clusterId), initialMembers: members.map(urlOf) };
+    logger.info(fields, 'bootstrapping a cluster');
+    const identity = { memberId: this.#id, clusterId, initialMembers: members, joinedMembers: [] };
+    if (policy().kind === 'static') return identity;
+    return { ...identity, firstRevision: decision.firstRevision ?? firstRevision() };
+  }
+
+  /** A data directory belongs to one cluster id. So two members that restore never mix data. */
+  async #restore(members: readonly MemberRecord[], choice: Choice): Promise<NewIdentity | Wait> {
+    const { location } = choice;
+    const { random, restorer, onWait } = this.parts;
+    await onWait(`this member restores ${location}`);
+    const ids = { memberId: this.#id, clusterId: randomId(random) };
+    const isRestored = await restorer?.restore({ ...ids, members }, choice);
+    if (!isRestored) return wait(`failed to restore ${location}`);
+    return { ...ids, initialMembers: [], joinedMembers: [] };
+  }
+}
+
+/** The backoff between two surveys of a process that waits. */
+export function nextPauseMs(pauseMs: number): number {
+  return Math.min(Math.max(MIN_PAUSE_MS, 2 * pauseMs), MAX_PAUSE_MS);
+}
+
+/** Not 0. */
+export function randomId(random: Random): bigint {
+  return (BigInt(random.below(2 ** 32)) << 32n) | BigInt(1 + random.below(2 ** 32 - 1));
+}

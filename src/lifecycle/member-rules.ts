@@ -1,0 +1,250 @@
+/* The rules for a process that has data: whether its member may stay, and when its data may go. */
+import type { RaftkvError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import { majorityOf } from '../lib/voters.js';
+import { MemberError } from '../member/errors.js';
+import { isSameCluster, relate } from '../member/identity/cluster-identity.js';
+import { REMOVED_TEXT } from '../member/membership/membership.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
+import {
+  AbandonedClusterError,
+  isSupersededError,
+  type MemberDecision,
+  type MemberState,
+  type Policy,
+  type SelfManagedPolicy,
+  type UnusableDecision,
+  type UnusableState,
+  wait,
+} from './decision.js';
+import { findStaticConflict } from './static-rules.js';
+import {
+  type Answer,
+  hasCluster,
+  isEstablished,
+  type MemberAnswer,
+  type Survey,
+} from './survey.js';
+
+/** The first reason to leave that applies ends the member. */
+export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
+  // A member that may be a copy believes only what its own discovery shows.
+  const found = state.unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
+  const reason =
+    whyReplaced(state, found) ??
+    whyCopy(state, found) ??
+    whyRemoved(state, found) ??
+    (policy.kind === 'static'
+      ? findStaticConflict(state, found, policy)
+      : (whyLeftOver(state, found, policy) ?? whyAbandoned(state, found, policy)));
+  if (reason) return { kind: 'leave', reason };
+
+  const peers = peersIn(state, found.answers);
+  const discovered = peersIn(state, found.discovered).map(({ id }) => id);
+  const repairs = successorsIn(state, found);
+  return {
+    kind: 'stay',
+    peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
+    // A peer that has moved too may be another copy, and a newer peer may have joined the copies.
+    isConfirmed: peers.some(
+      (peer) => state.unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
+    ),
+    undiscovered: peers.map(({ id }) => id).filter((id) => !discovered.includes(id)),
+    secondCluster: findSecondCluster(state, found),
+    outdatedRepair: repairs.find((repair) => hasOutdatedUsers(state, repair)),
+    otherLeader: hasLostMajority(state, found) ? findOtherLeader(state, found) : undefined,
+  };
+}
+
+/** Whether a member list has other URLs for a member than the ones at which it runs. */
+export function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAddress[]): boolean {
+  return members.some((listed) => listed.id === id && listed.peerURLs.join() !== peerURLs.join());
+}
+
+/** The answers of the other current members of this cluster. */
+function peersIn({ own }: MemberState, answers: readonly Answer[]): MemberAnswer[] {
+  return answers
+    .filter(hasCluster)
+    .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
+    .filter(({ id }) => !own.cluster.removedIds.includes(id));
+}
+
+/** The answers from clusters that a repair has made of this one, without this member. */
+function successorsIn({ own }: MemberState, { answers }: Survey): MemberAnswer[] {
+  return answers
+    .filter(hasCluster)
+    .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
+    .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
+}
+
+/** A repair by a member that has missed changes of users and roles may not have been allowed. */
+function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: MemberAnswer): boolean {
+  const place = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
+  return authVersion > (cluster.ancestorAuthVersions[place] ?? 0);
+}
+
+/**
+ * A repair has replaced the cluster. This applies even while the member has a leader. A member
+ * leaves its cluster when it is repaired, so if one still runs in this cluster, the repair was made
+ * with a copy of its data, and replaces nothing.
+ */
+function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
+  const running = peersIn(state, found.answers).map(({ id }) => id);
+  const isReplaced = successorsIn(state, found)
+    .filter((repair) => !hasOutdatedUsers(state, repair))
+    .some(({ cluster }) => !cluster.members.some(({ id }) => running.includes(id)));
+  if (!isReplaced) return null;
+  return new MemberError(
+    'MEMBER_REPLACED',
+    'the cluster was repaired without this member, which can return only as a new one with an ' +
+      'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost for good"',
+  );
+}
+
+/** Of two processes with one ID, the one with a leader stays, or else the one at the listed URL. */
+function whyCopy(state: MemberState, found: Survey): RaftkvError | null {
+  const { own } = state;
+  const original = findDuplicate(state, found);
+  if (original === undefined) return null;
+  const { members } = own.cluster;
+  const isOriginalListed = hasMoved(own, members) && !hasMoved(original, members);
+  if (own.leaderId !== 0n && !isOriginalListed) return null;
+  const text = `member ${formatId(own.id)} already runs at ${original.url}`;
+  return new MemberError(
+    'MEMBER_DATA_COPIED',
+    `${text}: one of the two data directories is a copy`,
+  );
+}
+
+/** Another process that runs as this member, and has a leader. */
+function findDuplicate({ own }: MemberState, { withOwnId }: Survey): MemberAnswer | undefined {
+  return withOwnId
+    .filter(hasCluster)
+    .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
+    .find(({ incarnationId, leaderId }) => incarnationId !== own.incarnationId && leaderId !== 0n);
+}
+
+/**
+ * The member has missed its removal. A member with a leader learns the truth from its log. A peer
+ * without a leader does not count, because its log may have diverged from that of a majority.
+ */
+function whyRemoved({ own }: MemberState, { answers }: Survey): RaftkvError | null {
+  const isRemoved = answers
+    .filter(hasCluster)
+    .filter(({ cluster }) => relate(own.cluster, cluster) === 'same' && !cluster.isLeaderless)
+    .some(({ cluster }) => cluster.removedIds.includes(own.id));
+  return isRemoved && own.leaderId === 0n ? new MemberError('MEMBER_REMOVED', REMOVED_TEXT) : null;
+}
+
+/**
+ * A temporary directory may be left over from a cluster that has ended. It gives way if its cluster
+ * has had no leader since the start, and a newer cluster has one.
+ *
+ * The other cluster may be the one that is left over, because its only voter leads at once. Without
+ * `dataDir`, the first revision of a cluster grows with the time, so the higher one is the newer.
+ */
+function whyLeftOver(
+  { own, hasHadLeader }: MemberState,
+  { answers }: Survey,
+  { leavesOnStop }: SelfManagedPolicy,
+): RaftkvError | null {
+  if (!leavesOnStop || hasHadLeader) return null;
+  const led = answers.filter(hasCluster).filter(({ leaderId }) => leaderId !== 0n);
+  const newer = led.find(({ revision }) => revision > own.revision);
+  if (!newer || led.some(({ cluster }) => isSameCluster(own.cluster, cluster))) return null;
+  return new MemberError(
+    'MEMBER_REPLACED',
+    `the temporary files of this replica belong to cluster ${formatId(own.cluster.clusterId)}, ` +
+      `which has no leader, and ${newer.url} runs in cluster ${formatId(newer.cluster.clusterId)}`,
+  );
+}
+
+/**
+ * A member that has nothing to lose gives up a cluster whose voters are gone, as after a crash in
+ * the middle of a bootstrap. It waits until it could join or bootstrap another cluster.
+ */
+function whyAbandoned(
+  state: MemberState,
+  found: Survey,
+  { voters }: SelfManagedPolicy,
+): RaftkvError | null {
+  if (!state.hasNothingToLose || !hasLostMajority(state, found)) return null;
+  const canBootstrap = found.gaps.length === 0 && found.answers.length + 1 >= voters;
+  if (!canBootstrap && findOtherLeader(state, found) === undefined) return null;
+  return new AbandonedClusterError(
+    `the voters of cluster ${formatId(state.own.cluster.clusterId)} are gone, ` +
+      'and this member has received nothing from them',
+  );
+}
+
+/** Whether no member of this cluster has a leader, and those that answer cannot elect one. */
+function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
+  // A member keeps its ID when it repairs its cluster, or is restored.
+  const present = [own, ...answers].filter(
+    ({ cluster }) => cluster === undefined || isSameCluster(own.cluster, cluster),
+  );
+  if (present.some(({ leaderId }) => leaderId !== 0n)) return false;
+  const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
+  const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
+  // After a restore, only the member that restored has the data at first.
+  return !present.some(hasData) || presentVoters.length < majorityOf(voters.length);
+}
+
+function hasData({ cluster, firstRevision }: Replica): boolean {
+  return cluster !== undefined && (cluster.timeline?.isOpen !== true || firstRevision !== 0);
+}
+
+/** A member of an unrelated cluster with a leader. A repair that was ignored does not count. */
+function findOtherLeader({ own }: MemberState, { answers }: Survey): Answer | undefined {
+  return answers
+    .filter(hasCluster)
+    .filter(({ leaderId }) => leaderId !== 0n)
+    .find(({ cluster }) => relate(own.cluster, cluster) !== 'successor');
+}
+
+/** A split brain: another cluster that has committed entries, or a copy of this one. */
+function findSecondCluster(state: MemberState, found: Survey): MemberAnswer | undefined {
+  const { own } = state;
+  // After a repair, the other remaining members need a moment to notice it.
+  const isEnding = ({ leaderId, cluster }: MemberAnswer) =>
+    leaderId === 0n && relate(own.cluster, cluster) === 'predecessor';
+  const other = [...found.discovered, ...found.withOwnId]
+    .filter(hasCluster)
+    .filter((answer) => !isEnding(answer))
+    .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster));
+  return other ?? findDuplicate(state, found);
+}
+
+/**
+ * Damaged or superseded files may be the last copy of some entries. So they stay until discovery
+ * shows that their cluster has a leader without them.
+ */
+export function decideForUnusableData(
+  { memberId, memberName, error }: UnusableState,
+  { answers, withOwnId, gaps }: Survey,
+  policy: Policy,
+): UnusableDecision {
+  // A repair lists the ID among the removed ones too.
+  const isOwnCluster = ({ leaderId, cluster: { members, removedIds } }: MemberAnswer): boolean =>
+    memberId === null
+      ? members.some(({ id, name }) => name === memberName && id !== leaderId)
+      : members.some(({ id }) => id === memberId) || removedIds.includes(memberId);
+  // The leader may be the original of which this replica is a copy.
+  const members = [...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster);
+  // A follower may name a leader that has just failed, so the leader itself must answer.
+  if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
+
+  const isDamaged = !isSupersededError(error);
+  // Its own address is one gap.
+  const isAlone = answers.length === 0 && gaps.length <= 1;
+  const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
+  if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };
+  const problem = isDamaged ? 'its data are damaged' : 'its data were refused';
+  return {
+    ...wait(`${problem}, and stay until the replicas in --join have a leader: ${error.message}`),
+    leaderUrls: members.flatMap(
+      ({ leaderId, cluster }) => cluster.members.find(({ id }) => id === leaderId)?.peerURLs ?? [],
+    ),
+  };
+}

@@ -1,0 +1,90 @@
+/* What the lifecycle uses from outside. src/server implements it, and so does the simulator. */
+import type { Restorer } from '../backup/restore/offers.js';
+import type { Clock } from '../lib/clock.js';
+import type { Logger } from '../lib/logger.js';
+import type { Random } from '../lib/random.js';
+import type { Resources } from '../lib/resources.js';
+import type { Member, MemberPorts } from '../member/member.js';
+import type { MemberOptions } from '../member/options.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { Disk } from '../storage/disk.js';
+import type { Handshake } from '../transport/handshake.js';
+import type { JoinHandler } from '../transport/join.js';
+import type { NewIdentity, Policy, Settings } from './decision.js';
+import type { DataFolders } from './set-aside.js';
+import type { Discovery } from './survey.js';
+
+/** `Served` is what the owner of the process gets for each member that starts. */
+export interface LifecyclePorts<Served> {
+  readonly settings: Settings;
+  /** The result can change while the process runs. */
+  readonly policy: () => Policy;
+  readonly clock: Clock;
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
+  readonly random: Random;
+  readonly logger: Logger;
+  readonly network: Network;
+  readonly waiting: WaitingPorts;
+  readonly folders: DataFolders;
+  /** The revision at which a self-managed cluster begins if this replica bootstraps it. */
+  readonly firstRevision: () => number;
+  /** Finds the address of this machine and opens the data directory, for one start of a member. */
+  open(resources: Resources, signal: AbortSignal): Promise<Site<Served>>;
+  /** Called when a member runs, except for the first. */
+  readonly onRestarted: () => void;
+  /** Called when the process has failed permanently, after its first member has started. */
+  readonly onFailure: (error: Error) => void;
+}
+
+/** Calls to other processes, each on a connection of its own and with a time limit. */
+export interface Network {
+  /** In a static cluster, it discovers the other members in `--initial-cluster`. */
+  discovery(signal: AbortSignal): Discovery;
+  /** Like `Discovery.describe`, but checks the certificate as for a connection between members. */
+  describePeer(url: string, signal: AbortSignal): Promise<Replica>;
+  /** Asks the member at `url` to add this replica. Rejects with the reason. */
+  admit(url: string, args: AdmitArgs, signal: AbortSignal): Promise<ClusterDescription>;
+  /** Whether this machine has lost the address that it advertises, and has another one. */
+  hasNewAddress(): Promise<boolean>;
+}
+
+/** The ports of a process that runs no member. */
+export interface WaitingPorts {
+  /** Shows the reason in the log and in the readiness probe. */
+  report(reason: string): Promise<void>;
+  /** Answers surveys, until `closePeerPort`. May be repeated. */
+  openPeerPort(describe: () => Replica): Promise<void>;
+  closePeerPort(): Promise<void>;
+  closeProbes(): Promise<void>;
+}
+
+/** An open data directory at a known address. */
+export interface Site<Served> {
+  readonly disk: Disk;
+  /** Sorted. */
+  readonly peerURLs: readonly string[];
+  /** Null if the process has no place with backups, or must begin empty. */
+  restorer(): Restorer | null;
+  /** @param hasData whether the member has started before */
+  prepare(identity: NewIdentity, hasData: boolean): Promise<MemberHost<Served>>;
+}
+
+/** The surroundings of one member. */
+export interface MemberHost<Served> {
+  readonly options: MemberOptions;
+  readonly ports: Omit<MemberPorts, 'onFailure'>;
+  /** Called when the member has loaded its data, before any other method. */
+  attach(member: Member, handshake: Handshake): Promise<void>;
+  setPeers(peers: readonly PeerAddress[]): void;
+  /** Opens the ports for peers and clients. */
+  serve(member: Member, answers: JoinHandler, signals: MemberSignals): Promise<Served>;
+}
+
+export interface MemberSignals {
+  readonly failed: AbortSignal;
+  /** Aborted before the member hands its vote and its leadership over. */
+  readonly stopping: AbortSignal;
+}

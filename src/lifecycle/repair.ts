@@ -1,0 +1,190 @@
+/*
+ * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
+ * which it is the only member (docs/design/lifecycle.md). This happens before the member starts.
+ * `raftkv repair` restarts a member for it, after the checks of `planRepair`.
+ */
+import { encodeAlarmKey } from '../kv/alarms.js';
+import { loadState, stateWrite } from '../kv/load.js';
+import { encodeMemberKey, encodeMemberRecord, encodeTombstone } from '../kv/members.js';
+import type { KvWrite } from '../kv/ports.js';
+import { beginTimeline, raisedRevision } from '../kv/timeline.js';
+import { replay } from '../kv/replay.js';
+import { formatPaddedId } from '../lib/ids.js';
+import type { Logger } from '../lib/logger.js';
+import { RaftLog } from '../raft/log.js';
+import { memberIdsOf } from '../raft/messages.js';
+import { hasQuorum } from '../raft/node.js';
+import { ask, type Discovery } from './survey.js';
+import type { Disk } from '../storage/disk.js';
+import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
+import { requireSupported } from '../member/command-version.js';
+import { MemberError } from '../member/errors.js';
+import { type MemberDisk, openMemberDisk } from '../member/member-disk.js';
+
+/**
+ * Added to the number of the last incarnation. The log may hold later incarnations, if this
+ * directory is an older copy.
+ */
+const SKIPPED_INCARNATIONS = 2 ** 32;
+
+/** How an operator has asked for a repair: with `raftkv repair`, or with `--force-new-cluster`. */
+export type RepairTrigger = 'command' | 'flag';
+
+export interface RepairParts {
+  readonly disk: Disk;
+  readonly logger: Logger;
+  /** Whether the process runs with `--force-new-cluster`, even if this is not its first member. */
+  readonly hasFlag?: boolean;
+  /** Random. The id of the new cluster, and of its timeline. */
+  readonly newId: bigint;
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
+  /** Asks the member at a peer URL for its cluster. Rejects if there is no answer. */
+  readonly describe: Discovery['describe'];
+}
+
+/**
+ * Call it before each start of a member. It repairs if there is a trigger, and completes a repair
+ * that was interrupted. The flag acts once, and again after a start without it.
+ *
+ * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. The data are unchanged then
+ */
+export async function repairIfDue(
+  trigger: RepairTrigger | null,
+  parts: RepairParts,
+): Promise<void> {
+  const { disk, logger } = parts;
+  const marker = await readMemberMarker(disk);
+  if (!marker?.created) {
+    if (trigger === null) return;
+    throw cannotRepair(`no member has its data in ${disk.path}; give the directory of a member`);
+  }
+  const { forced } = marker;
+  if (forced?.stage === 'done' && trigger === 'flag') {
+    const text = '--force-new-cluster was already executed at an earlier start and has no effect';
+    logger.warn({ clusterId: formatPaddedId(marker.clusterId) }, `${text}; remove it`);
+  } else if (trigger !== null || forced?.stage === 'begun') {
+    await repair(marker, trigger, parts);
+  } else if (forced?.stage === 'done' && !parts.hasFlag) {
+    await writeMemberMarker(disk, { ...marker, forced: { ...forced, stage: 'over' } });
+  }
+}
+
+/**
+ * Call it for each member that starts while the flag is set, before it receives data. A replica
+ * that has joined again has a new marker, and the flag must not act on that member either.
+ */
+export async function markFlagAsUsed(disk: Disk): Promise<void> {
+  const marker = await readMemberMarker(disk);
+  if (marker === null || marker.forced) return;
+  const forced = { formerClusterId: marker.clusterId, stage: 'done' } as const;
+  await writeMemberMarker(disk, { ...marker, forced });
+}
+
+async function repair(
+  marker: MemberMarker,
+  trigger: RepairTrigger | null,
+  parts: RepairParts,
+): Promise<void> {
+  const { disk, logger, newId } = parts;
+  const begun = marker.forced?.stage === 'begun' ? marker.forced : null;
+  const clusterId = begun ? marker.clusterId : newId;
+  const formerClusterId = begun?.formerClusterId ?? marker.clusterId;
+  const record = (stage: 'begun' | 'done' | 'over') =>
+    writeMemberMarker(disk, { ...marker, clusterId, forced: { formerClusterId, stage } });
+
+  const identity = { ...marker, initialMembers: [] };
+  const data = await openMemberDisk(identity, disk, { logger, isAlone: true });
+  try {
+    const { configuration } = new RaftLog(data.loaded.snapshot, data.loaded.entries);
+    if (!memberIdsOf(configuration).includes(marker.memberId)) {
+      throw cannotRepair('the member was removed, or has not received its data; use another one');
+    }
+    if (!begun && trigger === 'flag') {
+      const answering = await answeringMembers(data, marker, parts);
+      if (answering.length > 1 && hasQuorum(configuration, (id) => answering.includes(id))) {
+        throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
+      }
+    }
+    // After the checks, so that a rejected member can return to its cluster. Before the data
+    // change, because a member that is a majority by itself must never use the old cluster id.
+    await record('begun');
+    const revision = await keepOnlyMember(data, marker.memberId, clusterId, parts);
+    // The stage `done` keeps the flag from acting again at the next start.
+    const hasFlag = trigger === 'flag' || marker.forced?.stage === 'done';
+    await record(hasFlag ? 'done' : 'over');
+    const ids = {
+      clusterId: formatPaddedId(clusterId),
+      formerClusterId: formatPaddedId(formerClusterId),
+    };
+    const advice = hasFlag ? '; remove --force-new-cluster' : '';
+    logger.warn({ ...ids, revision }, `created a new cluster with this member only${advice}`);
+  } finally {
+    await data.close();
+  }
+}
+
+/** The ids of this member and of those of its cluster that run. */
+async function answeringMembers(
+  { raftStore }: MemberDisk,
+  { memberId, clusterId }: MemberMarker,
+  { describe }: RepairParts,
+): Promise<bigint[]> {
+  const urls = raftStore.knownMembers.flatMap(({ peerURLs }) => peerURLs);
+  const { answers } = await ask(urls, describe, memberId);
+  const peers = answers.filter(({ cluster }) => cluster?.clusterId === clusterId);
+  return [memberId, ...peers.map(({ id }) => id)];
+}
+
+/**
+ * Makes the data of a stopped member the beginning of a child of its timeline. The members of the
+ * parent stop when they learn of it. Can be repeated after a crash.
+ *
+ * All entries of the log are applied, committed or not, and then compacted. So it does not matter
+ * which change of the members was in progress.
+ *
+ * @returns the new revision
+ */
+async function keepOnlyMember(
+  { loaded, raftStore, keySpace }: MemberDisk,
+  memberId: bigint,
+  timelineId: bigint,
+  { wallClock, logger }: RepairParts,
+): Promise<number> {
+  // The caller was checked against these users. The entries that follow may not be committed.
+  const authVersion = keySpace.kv.auth.version;
+  const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
+  const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
+
+  const revision = raisedRevision(kv.revision, wallClock(), logger);
+  const members = kv.members().map((member) => ({ ...member, isLearner: false }));
+  const records = members.map((member): KvWrite => {
+    const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
+    return { table: 'member', key: encodeMemberKey(member.id), value };
+  });
+  // The alarms of the other members would refuse writes for ever.
+  const alarms = kv.alarms
+    .list()
+    .filter((alarm) => alarm.memberId !== memberId)
+    .map((alarm): KvWrite => ({ table: 'alarm', key: encodeAlarmKey(alarm), value: null }));
+  const cause = { kind: 'repair', id: timelineId, authVersion } as const;
+  await keySpace.withStore(async (store) => {
+    const state = beginTimeline(await loadState(store), revision, cause);
+    await store.write([...records, ...alarms, stateWrite(state)]);
+  });
+
+  const configuration = { voters: [memberId], learners: [] };
+  await raftStore.compact({ index: kv.appliedIndex, term: kv.appliedTerm, configuration });
+  await raftStore.saveKnownMembers(members.filter(({ id }) => id === memberId));
+  await raftStore.saveTimeline({ ...kv.timeline, id: timelineId });
+  // The data may have been refused in the old cluster. The new one has no others.
+  await raftStore.saveIncarnations({
+    published: raftStore.incarnations.published + SKIPPED_INCARNATIONS,
+    isRefused: false,
+  });
+  return revision;
+}
+
+function cannotRepair(reason: string): MemberError {
+  return new MemberError('MEMBER_CANNOT_REPAIR', `cannot create a new cluster: ${reason}`);
+}

@@ -1,0 +1,43 @@
+/* What happens to the data of a member whose replica joins again as a new one. */
+import { formatId } from '../lib/ids.js';
+import type { Disk } from '../storage/disk.js';
+import type { MemberMarker } from '../storage/member-store.js';
+
+/** The id of the last cluster that a replica has seen. The file is in its data directory. */
+export const SEEN_CLUSTER_FILE = 'seen-cluster';
+
+/** A data directory that no member uses. Its folder `set-aside` has the data of the last member. */
+export interface DataFolders extends Pick<Disk, 'writeFile'> {
+  /** The member whose data are there. Null if there is none, or its marker is damaged. */
+  readMarker(folder: 'current' | 'setAside'): Promise<MemberMarker | null>;
+  /** Moves the current data to `set-aside`, and deletes what was there. */
+  moveAside(): Promise<void>;
+  /** Deletes the current data. */
+  discard(): Promise<void>;
+  /** Renames `set-aside` to `set-aside-SUFFIX`, which only an operator deletes. */
+  archive(suffix: string): Promise<void>;
+}
+
+/** From now on the replica bootstraps no cluster, until an operator says that this one is lost. */
+export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigint): Promise<void> {
+  return disk.writeFile(SEEN_CLUSTER_FILE, Buffer.from(`${formatId(clusterId)}\n`));
+}
+
+/** A replica that has kept data must never bootstrap an empty cluster in their place. */
+export async function setDataAside(folders: DataFolders, nowMs: number): Promise<void> {
+  const former = await folders.readMarker('current');
+  await recordSeenCluster(folders, former?.clusterId ?? 0n);
+  await keepOtherCluster(folders, nowMs);
+  await folders.moveAside();
+}
+
+/**
+ * Call it before the data that were set aside are replaced or deleted. If they belong to another
+ * cluster than the current data, they may be its only copy, so they get a name of their own.
+ */
+export async function keepOtherCluster(folders: DataFolders, nowMs: number): Promise<void> {
+  const aside = await folders.readMarker('setAside');
+  const current = await folders.readMarker('current');
+  if (aside === null || aside.clusterId === current?.clusterId) return;
+  await folders.archive(`${formatId(aside.clusterId)}-${nowMs}`);
+}

@@ -1,0 +1,304 @@
+/* The rules for `--initial-cluster`. */
+import { chooseBeginning } from '../backup/restore/offers.js';
+import { ConfigError } from '../config/errors.js';
+import { initialClusterText, initialMemberRecords } from '../config/initial-cluster.js';
+import { type Bootstrap, requireBootstrap } from '../config/server-config.js';
+import { hasSameUrls } from '../config/urls.js';
+import type { MemberRecord } from '../kv/members.js';
+import type { RaftkvError } from '../lib/errors.js';
+import { formatId, formatPaddedId } from '../lib/ids.js';
+import { majorityOf } from '../lib/voters.js';
+import { requireSupported, requireUpToDate } from '../member/command-version.js';
+import { MemberError } from '../member/errors.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import { OtherMemberError } from '../storage/errors.js';
+import {
+  type JoiningDecision,
+  type JoiningState,
+  type MemberState,
+  type StaticPolicy,
+  wait,
+} from './decision.js';
+import {
+  candidateOf,
+  hasCluster,
+  isDirect,
+  isEstablished,
+  type MemberAnswer,
+  type Survey,
+  urlOf,
+} from './survey.js';
+
+/**
+ * Without a leader this many election timeouts after its start, a member checks its data directory.
+ */
+const LEADERLESS_TIMEOUTS = 5;
+
+const HOW_TO_JOIN =
+  'to join it, add this member with `raftkv member add` and start it with ' +
+  '--initial-cluster-state existing';
+
+/** For a process without data. As in etcd, it waits for nobody, except to restore. */
+export function decideStatic(
+  { own, hasSeenOffer }: JoiningState,
+  found: Survey,
+  policy: StaticPolicy,
+): JoiningDecision {
+  const initial = requireBootstrap(policy);
+  const { clusterId, memberId } = initial;
+  const members = found.answers.filter(hasCluster);
+  const restored = findRestored(members, initial);
+  if (restored) return { ...restored, kind: 'join', memberId };
+  // A member that was once replaced still has the state `existing` when all have lost their data.
+  const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
+  const isNew = members.every(
+    ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
+  );
+  const restoring = mayRestore && isNew ? restore(own, found, initial) : null;
+  if (restoring) return restoring;
+  if (policy.state === 'existing') return joinExisting(found, initial);
+  requireNewCluster(members, initial);
+  return { kind: 'bootstrap', clusterId, members: initialMemberRecords(initial.members) };
+}
+
+/** For a member: a sign that it runs with the data directory or the options of another cluster. */
+export function findStaticConflict(
+  state: MemberState,
+  found: Survey,
+  policy: StaticPolicy,
+): RaftkvError | null {
+  const { own } = state;
+  if (state.hasHadLeader) return null;
+  const answers = found.answers.filter(hasCluster);
+  const isBootstrapping = own.cluster.timeline?.isOpen === true && own.firstRevision !== 0;
+  return (
+    findClusterOfAdded(state, answers, policy) ??
+    (isBootstrapping ? findOtherCluster(answers, own.cluster.clusterId) : null) ??
+    findWrongDirectory(state, answers)
+  );
+}
+
+/** The members by which `--initial-cluster` has been extended since the bootstrap. */
+export function addedMembers(
+  { own: { cluster } }: MemberState,
+  { bootstrap: initial }: StaticPolicy,
+): Bootstrap['members'] {
+  if (initial instanceof ConfigError || initial.clusterId === cluster.clusterId) return [];
+  const added = initial.members.filter(
+    (one) => !cluster.members.some(({ peerURLs }) => hasSameUrls(peerURLs, one.peerURLs)),
+  );
+  return cluster.members.length + added.length <= initial.members.length ? added : [];
+}
+
+/** These members may have bootstrapped a cluster while they could not reach the first one. */
+function findClusterOfAdded(
+  state: MemberState,
+  answers: readonly MemberAnswer[],
+  policy: StaticPolicy,
+): RaftkvError | null {
+  if (addedMembers(state, policy).length === 0) return null;
+  const { memberId, clusterId } = requireBootstrap(policy);
+  // After a repair, the former cluster knows the name of this member.
+  const second = answers.find(({ cluster }) =>
+    cluster.members.some(({ id, name }) => id === memberId && name === ''),
+  );
+  if (second === undefined || !isRunning(answers, clusterId)) return null;
+  const ownId = formatPaddedId(state.own.cluster.clusterId);
+  return new MemberError(
+    'MEMBER_CANNOT_JOIN',
+    `--initial-cluster has more members than cluster ${ownId} of this data ` +
+      `directory, and they have bootstrapped a second cluster at ${second.url}. Stop them, ` +
+      'empty their data directories, start this member, and add them with `raftkv member add`',
+  );
+}
+
+/** So many peers belong to another cluster that this member can never have a majority. */
+function findWrongDirectory(
+  { own, dataPath, runningTimeouts }: MemberState,
+  answers: readonly MemberAnswer[],
+): RaftkvError | null {
+  const { clusterId, members } = own.cluster;
+  const voters = members.filter(({ isLearner }) => !isLearner);
+  const other = answers.find(({ cluster }) => cluster.clusterId !== clusterId);
+  const isLate = runningTimeouts >= LEADERLESS_TIMEOUTS;
+  if (!other || !isLate || !lacksMajority(voters, answers, clusterId)) return null;
+  const otherId = formatPaddedId(other.cluster.clusterId);
+  return new OtherMemberError(
+    `data directory ${dataPath} belongs to member ${formatPaddedId(own.id)} of cluster ` +
+      `${formatPaddedId(clusterId)}, but the other members' ` +
+      `addresses, such as ${other.url}, belong to cluster ${otherId}; ` +
+      `start this member with its data directory of cluster ${otherId}, ` +
+      'or add a new member with `raftkv member add` and start it with an empty data directory',
+  );
+}
+
+/**
+ * When all members have answered that they have no data, the one with the newest backup restores
+ * it. Null if none has a backup.
+ */
+function restore(own: Replica, { answers }: Survey, { members, memberId }: Bootstrap) {
+  const silent = members.filter(
+    (listed) => listed.id !== memberId && !answers.some(({ id }) => id === listed.id),
+  );
+  if (silent.length > 0) {
+    const urls = silent.map(urlOf).join(', ');
+    return wait(`no answer from ${urls}; all members must answer that they have no data`);
+  }
+  const beginning = chooseBeginning([own, ...answers].map(candidateOf));
+  if (beginning.kind === 'empty') return null;
+  if (beginning.kind === 'wait') {
+    const { problem = '', isUnknown = false } = own.restore ?? {};
+    const isFinal = members.length === 1 && problem !== '' && !isUnknown;
+    if (isFinal) throw new ConfigError(`cannot restore: ${problem}`);
+    return beginning;
+  }
+  const { location } = beginning;
+  const begun = answers.find(hasCluster);
+  if (begun) {
+    return wait(
+      `${begun.url} began without ${location}; start it again with an empty data directory`,
+    );
+  }
+  if (beginning.url !== urlOf(own)) return wait(`${beginning.url} restores ${location}`);
+  return { kind: 'restore', members: initialMemberRecords(members), choice: beginning } as const;
+}
+
+/** A cluster that another member has restored, and in which this member has never started. */
+function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }: Bootstrap) {
+  const clusters = answers.map(({ cluster }) => cluster);
+  const isAwaitedBy = ({ members }: ClusterDescription) =>
+    members.some(({ id, name }) => id === memberId && name === '');
+  return clusters.find(
+    (one) =>
+      one.clusterId !== clusterId &&
+      (one.timeline?.origin ?? 0n) !== 0n &&
+      clusters.every((other) => other.clusterId !== one.clusterId || isAwaitedBy(other)),
+  );
+}
+
+/** Checks that the other members do not belong to a cluster that runs without this one. */
+function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap): void {
+  const { memberId, clusterId } = initial;
+  const isOutnumbered = lacksMajority(initial.members, answers, clusterId);
+  // A member that lags behind, or has no data, reports a lower version than its cluster has.
+  const versions = answers.flatMap(({ cluster }) =>
+    cluster.clusterId === clusterId ? cluster.commandVersion : [],
+  );
+  if (versions.length > 0) requireSupported(Math.max(...versions));
+  for (const { cluster } of answers) {
+    const name = `cluster ${formatPaddedId(cluster.clusterId)}`;
+    const isSame = cluster.clusterId === clusterId;
+    const own = cluster.members.find(({ id }) => id === memberId) ?? withOwnUrls(cluster, initial);
+    if (own?.name === '' && !(isSame && own.id === memberId)) {
+      throw new MemberError(
+        'MEMBER_CANNOT_JOIN',
+        `member ${formatPaddedId(own.id)} was added to ${name}, which is already running; ` +
+          'start it with --initial-cluster-state existing',
+      );
+    }
+    // What a minority of another cluster knows of this member does not count.
+    if (!isSame && !isOutnumbered) continue;
+    if (own) requireUnstarted(own);
+    if (cluster.removedIds.includes(memberId)) {
+      const text = `member ${formatPaddedId(memberId)} was removed from ${name}; ${HOW_TO_JOIN}`;
+      throw new MemberError('MEMBER_REMOVED', text);
+    }
+  }
+  const conflict = findOtherCluster(answers, clusterId);
+  if (conflict) throw conflict;
+}
+
+/** A late member of a cluster that runs bootstraps nothing, so it ignores other clusters. */
+function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint): MemberError | null {
+  const other = answers.find(({ cluster }) => cluster.clusterId !== clusterId);
+  if (other === undefined || isRunning(answers, clusterId)) return null;
+  return new MemberError(
+    'MEMBER_CANNOT_JOIN',
+    'members in --initial-cluster already run in cluster ' +
+      `${formatPaddedId(other.cluster.clusterId)}, such as ${other.url}, ` +
+      `and this member would bootstrap a second one; ${HOW_TO_JOIN} and an empty data directory. ` +
+      'If that cluster is obsolete, stop its members',
+  );
+}
+
+export function isRunning(answers: readonly MemberAnswer[], clusterId: bigint): boolean {
+  return answers.some(({ cluster }) => cluster.clusterId === clusterId && isEstablished(cluster));
+}
+
+/** Whether `voters` have no majority without those at whose URLs another cluster answers. */
+function lacksMajority(
+  voters: readonly Pick<MemberRecord, 'peerURLs'>[],
+  answers: readonly MemberAnswer[],
+  clusterId: bigint,
+): boolean {
+  const others = answers.filter(({ cluster }) => cluster.clusterId !== clusterId);
+  const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
+  return voters.length - lost.length < majorityOf(voters.length);
+}
+
+/** Finds the cluster that this member was added to, and compares it with the list, as etcd does. */
+function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDecision {
+  if (initial.members.length === 1) {
+    throw new ConfigError(
+      '--initial-cluster-state is existing, but --initial-cluster has no other member; ' +
+        'use the value that `member add` has printed',
+    );
+  }
+  const members = answers.filter(hasCluster);
+  const matching = members.flatMap((answer) => {
+    const own = withOwnUrls(answer.cluster, initial);
+    return own && mismatchOf(answer, initial) === null ? { ...answer.cluster, own } : [];
+  });
+  // A member that lags behind may list a former member with the same URLs. If it has the same id,
+  // this member has started before.
+  const added = matching.find(({ own }) => own.name === '') ?? matching[0];
+  if (added === undefined) {
+    const reason =
+      members.map((answer) => mismatchOf(answer, initial)).find(Boolean) ??
+      'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
+        `given URLs (${gaps.join('; ') || 'no member has data'}); check that their members run, ` +
+        'and that this member has the same --peer-secret-file or TLS options';
+    return { ...wait(reason), isLimited: true };
+  }
+  if (matching.some(({ clusterId }) => clusterId !== added.clusterId)) {
+    const text = 'the members in --initial-cluster belong to different clusters';
+    throw new MemberError('MEMBER_CANNOT_JOIN', text);
+  }
+  requireUpToDate(added.commandVersion);
+  for (const { own } of matching) if (own.id === added.own.id) requireUnstarted(own);
+  return { ...added, kind: 'join', memberId: added.own.id };
+}
+
+/** How the cluster of a member differs from the list, in the words of etcd. */
+function mismatchOf(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
+  const { members } = answer.cluster;
+  const named = members.map((one) => ({ ...one, name: one.name || formatId(one.id) }));
+  const mismatch =
+    `--initial-cluster does not match the cluster at ${answer.url}, ` +
+    `which is ${initialClusterText(named)}`;
+  if (members.length !== listed.length) return `${mismatch}: member count is unequal`;
+  const unlisted = members
+    .toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1))
+    .find(({ peerURLs }) => !listed.some((one) => hasSameUrls(one.peerURLs, peerURLs)));
+  if (unlisted) {
+    const member = `${formatId(unlisted.id)}, [${unlisted.peerURLs.join(' ')}]`;
+    return `${mismatch}: PeerURLs: no match found for existing member (${member})`;
+  }
+  return isDirect(answer) ? null : `another member than the expected one answers at ${answer.url}`;
+}
+
+function withOwnUrls(cluster: ClusterDescription, { members, memberId }: Bootstrap) {
+  const ownUrls = members.find(({ id }) => id === memberId)?.peerURLs ?? [];
+  return cluster.members.find(({ peerURLs }) => hasSameUrls(peerURLs, ownUrls));
+}
+
+function requireUnstarted({ id, name }: MemberRecord): void {
+  if (name === '') return;
+  throw new MemberError(
+    'MEMBER_DATA_LOST',
+    `member ${formatId(id)} (${name}) has already been bootstrapped, ` +
+      'but its data directory is empty. ' +
+      'Restore its data directory, or remove the member and add a new one',
+  );
+}

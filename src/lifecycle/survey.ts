@@ -1,0 +1,121 @@
+import type { Candidate } from '../backup/restore/offers.js';
+import { asError } from '../lib/errors.js';
+import { Replica } from '../rpc/generated/raftkv.join.js';
+import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+
+/** How long a process waits for an answer, unless it says otherwise. */
+export const DESCRIBE_TIMEOUT_MS = 2_000;
+
+/** How a process finds the others. All calls have a time limit. */
+export interface Discovery {
+  /** Their peer URLs, with or without its own. May be late or incomplete. */
+  readonly discover: () => Promise<readonly string[]>;
+  /** Rejects with the reason if there is no answer. */
+  readonly describe: (url: string, timeoutMs?: number) => Promise<Replica>;
+}
+
+/** The values of the fields that a process does not set. */
+export const NO_ANSWER = Replica.decode(Replica.encode({}));
+
+/** A process, and the URL at which it has answered. */
+export interface Answer extends Replica {
+  readonly url: string;
+}
+
+export type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
+
+/** The result of asking all addresses once. */
+export interface Survey {
+  /** One for each other process, also if it answers at several addresses. Sorted by `url`. */
+  readonly answers: readonly Answer[];
+  /** The same for the discovered addresses alone. */
+  readonly discovered: readonly Answer[];
+  /** The answers with the ID of this process: its own, and those from copies of its data. */
+  readonly withOwnId: readonly Answer[];
+  /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
+  readonly gaps: readonly string[];
+}
+
+/**
+ * Asks all discovered addresses. Never rejects.
+ *
+ * @param known further addresses to ask. It is no gap if one of them does not answer
+ */
+export async function survey(
+  discovery: Discovery,
+  ownId: bigint,
+  known: readonly string[] = [],
+  timeoutMs = DESCRIBE_TIMEOUT_MS,
+): Promise<Survey> {
+  const gaps: string[] = [];
+  let discovered: readonly string[] = [];
+  try {
+    discovered = await discovery.discover();
+    if (discovered.length === 0) gaps.push('discovery has found no address');
+  } catch (thrown) {
+    gaps.push(`discovery has failed: ${asError(thrown).message}`);
+  }
+  const ask = (url: string): Promise<Answer[]> =>
+    discovery.describe(url, timeoutMs).then(
+      (replica) => [{ ...replica, url }],
+      (thrown: unknown) => {
+        const gap = `no answer from ${url}: ${asError(thrown).message}`;
+        if (discovered.includes(url)) gaps.push(gap);
+        return [];
+      },
+    );
+  const all = (await Promise.all([...new Set([...known, ...discovered])].map(ask))).flat();
+  const others = all.filter(({ id }) => id !== ownId);
+  return {
+    answers: oneForEach(others),
+    discovered: oneForEach(others.filter(({ url }) => discovered.includes(url))),
+    withOwnId: all.filter(({ id }) => id === ownId),
+    gaps: gaps.sort(),
+  };
+}
+
+/** A survey without discovery. */
+export function ask(urls: readonly string[], describe: Discovery['describe'], ownId: bigint) {
+  return survey({ discover: () => Promise.resolve(urls), describe }, ownId);
+}
+
+/** Whether the network works. While a link is down, the routes show the wrong interface. */
+export function hasAnswers({ answers, withOwnId }: Survey): boolean {
+  return answers.length + withOwnId.length > 0;
+}
+
+/** Anybody can forward a call, and a copy of a member answers at another address than the known. */
+function oneForEach(answers: readonly Answer[]): Answer[] {
+  const preferred = [...answers.filter(isDirect), ...answers];
+  return preferred
+    .filter((answer, place) => place === preferred.findIndex((one) => isSameMember(one, answer)))
+    .sort((a, b) => (a.url < b.url ? -1 : 1));
+}
+
+/** A copy of a member keeps its id when a repair makes it a cluster of its own. */
+function isSameMember(one: Answer, other: Answer): boolean {
+  if (one.id !== other.id) return false;
+  return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;
+}
+
+/** Whether the process has answered at a URL that it advertises. */
+export function isDirect({ url, peerURLs }: Answer): boolean {
+  return peerURLs.includes(url);
+}
+
+export function hasCluster(answer: Answer): answer is MemberAnswer {
+  return answer.cluster !== undefined;
+}
+
+/** The cluster has committed an entry. Until then it admits nobody, and has nothing to lose. */
+export function isEstablished({ members, timeline }: ClusterDescription): boolean {
+  return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
+}
+
+export function urlOf({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
+  return peerURLs.toSorted()[0] ?? '';
+}
+
+export function candidateOf(replica: Replica): Candidate {
+  return { url: urlOf(replica), restore: replica.restore };
+}

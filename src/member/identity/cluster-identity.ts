@@ -1,0 +1,58 @@
+/**
+ * Identifies the sequence of entries that a cluster has committed since it was bootstrapped,
+ * restored or repaired. The cluster ID cannot do this, because the same flags always give the same
+ * one. Two timelines have different entries with the same index and term, so their members must
+ * never exchange messages.
+ */
+export interface Timeline {
+  /** Random. 0 until the member has applied the entry that sets it. */
+  readonly id: bigint;
+  /** A hash of the data that the cluster was restored from, or 0 if it was not restored. */
+  readonly origin: bigint;
+  /** The member has no ID, no origin and no published incarnation, so it can take any timeline. */
+  readonly isOpen: boolean;
+  /** The IDs of the timelines that repairs have replaced by this one, its parent first. */
+  readonly ancestors: readonly bigint[];
+}
+
+/** The cluster to which a member belongs. Introductions and survey answers have these fields. */
+export interface ClusterIdentity {
+  readonly clusterId: bigint;
+  /** Only a malformed message lacks it. */
+  readonly timeline: Timeline | undefined;
+}
+
+/** What the cluster of a peer is to the cluster of this member. */
+export type Relation =
+  /** It is the same cluster. This member may stop because of what the peer says. */
+  | 'same'
+  /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
+  | 'probablySame'
+  /** A repair has made it from the data of this cluster, or from a copy of them. */
+  | 'successor'
+  /** A repair has made this cluster from it. */
+  | 'predecessor'
+  | 'unrelated';
+
+/** The only function that compares two clusters. */
+export function relate(own: ClusterIdentity, peer: ClusterIdentity): Relation {
+  const [ours, theirs] = [own.timeline, peer.timeline];
+  if (ours === undefined || theirs === undefined) return 'unrelated';
+  if (theirs.ancestors.includes(ours.id)) return 'successor';
+  if (ours.ancestors.includes(theirs.id)) return 'predecessor';
+  if (own.clusterId !== peer.clusterId) return 'unrelated';
+  if (!ours.isOpen && !theirs.isOpen) {
+    const haveIds = ours.id !== 0n && theirs.id !== 0n;
+    const isDifferent = haveIds ? ours.id !== theirs.id : ours.origin !== theirs.origin;
+    if (isDifferent) return 'unrelated';
+  }
+  // A restored member without an ID cannot be sure: the same backup may have been restored before.
+  const isNew = ours.id === 0n && ours.origin === 0n;
+  return isNew || ours.id === theirs.id ? 'same' : 'probablySame';
+}
+
+/** Whether two members may exchange messages. */
+export function isSameCluster(own: ClusterIdentity, peer: ClusterIdentity): boolean {
+  const relation = relate(own, peer);
+  return relation === 'same' || relation === 'probablySame';
+}

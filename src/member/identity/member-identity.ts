@@ -1,0 +1,270 @@
+import { AlarmType } from '../../kv/alarms.js';
+import { publicationOf } from '../../kv/commands.js';
+import { isSuperseded } from '../../kv/members.js';
+import { asError } from '../../lib/errors.js';
+import { formatId } from '../../lib/ids.js';
+import { memberIdsOf } from '../../raft/messages.js';
+import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
+import type { PeerClient } from '../../raft/ports.js';
+import type { Introduction } from '../../rpc/generated/raftkv.raft.js';
+import type { Incarnation } from '../../rpc/generated/raftkv.store.js';
+import type { IncarnationRecord, RaftStoreOnDisk } from '../../storage/raft-store.js';
+import type { MemberContext } from '../context.js';
+import type { Environment } from '../environment.js';
+import { MemberError } from '../errors.js';
+import { type ClusterIdentity, isSameCluster, relate, type Timeline } from './cluster-identity.js';
+import type { KnownMembers } from './known-members.js';
+
+/** What two members tell each other about themselves when a connection opens. */
+export type Credentials = Pick<
+  Introduction,
+  'clusterId' | 'timeline' | 'fromId' | 'incarnation' | 'knownIncarnation' | 'hasLeader'
+>;
+
+type Store = Pick<
+  RaftStoreOnDisk,
+  'incarnations' | 'saveIncarnations' | 'timeline' | 'saveTimeline'
+>;
+
+/**
+ * The cluster to which a member belongs, and the incarnation in which it runs. An incarnation is
+ * one run of a member on its data directory.
+ *
+ * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
+ * and entries that it has acknowledged. With a copy of a directory that is in use, the same member
+ * votes twice. Invariant: such a member takes no part in consensus with a peer that knows a later
+ * incarnation of it.
+ *
+ * Therefore each incarnation of a member has a number and a random id, which the member publishes
+ * to the cluster (runPublisher). When two members connect, each names its incarnation, and the
+ * latest incarnation of the other one that it knows of. A member that learns of a later incarnation
+ * of itself stops. A peer can be wrong, so only the member's own log stops it permanently.
+ *
+ * The data directory records a number just before it is published. So the next incarnation of this
+ * directory has a higher number than the cluster knows, and is accepted. An incarnation that was
+ * not published does not count: an old directory does not reach the published number by restarts.
+ */
+export class MemberIdentity implements ClusterIdentity {
+  readonly clusterId: bigint;
+  readonly incarnation: Incarnation;
+
+  constructor(
+    private readonly context: MemberContext,
+    /** Keeps the records beside term and vote, so that they are lost together or not at all. */
+    private readonly store: Store,
+    private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt' | 'fail' | 'onDivergedCluster'>,
+    private readonly knownMembers: KnownMembers,
+    /** Stops the member permanently. */
+    private readonly leave: (reason: MemberError) => void,
+    /** Called when the log of a peer has entries that the cluster of this member lacks. */
+    private readonly onDivergence: (peer: bigint) => void,
+  ) {
+    const id = BigInt(context.random.below(2 ** 48 - 1));
+    this.clusterId = context.clusterId;
+    this.incarnation = { number: store.incarnations.published + 1, id };
+  }
+
+  /**
+   * Each member of a cluster without a timeline ID proposes one (runPublisher), and the first that
+   * is committed counts. The ID comes only from an applied entry or a snapshot, because an entry
+   * that is not committed can be replaced. It is then stored beside the log, and never changes.
+   */
+  get timeline(): Timeline {
+    const { store } = this;
+    const applied = this.context.kv().timeline;
+    const { id, origin } = store.timeline.id === 0n ? applied : store.timeline;
+    const isOpen = id === 0n && origin === 0n && store.incarnations.published === 0;
+    return { id, origin, isOpen, ancestors: applied.ancestors };
+  }
+
+  /** Called when the key space may have received the timeline ID. */
+  saveTimeline(): void {
+    const { kv, logger } = this.context;
+    const { timeline } = kv();
+    if (this.store.timeline.id !== 0n || timeline.id === 0n) return;
+    logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a timeline id');
+    this.store.saveTimeline(timeline).catch((error: unknown) => this.node.fail(error));
+  }
+
+  /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
+  get refusal(): MemberError | null {
+    const { memberId } = this.context;
+    const isLate = isSuperseded(this.incarnation, this.latestIncarnation(memberId));
+    return isLate || this.store.incarnations.isRefused ? refusalOf(this.store.incarnations) : null;
+  }
+
+  /** Whether this incarnation is in the applied list of members. */
+  get isPublished(): boolean {
+    const { memberId, members } = this.context;
+    return members().find(({ id }) => id === memberId)?.incarnation?.id === this.incarnation.id;
+  }
+
+  /**
+   * Connects to the peers, which then compare the incarnations. The member takes part in consensus
+   * when all have answered or cannot be reached. This does not delay its first election.
+   */
+  connectToPeers(
+    peerClient: PeerClient,
+    beforeBootstrap: Environment['beforeBootstrap'],
+  ): Promise<void> {
+    const { memberId, members, heartbeatIntervalMs } = this.context;
+    const timeoutMs = HEARTBEATS_BEFORE_ELECTION * heartbeatIntervalMs;
+    const request = { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } } as const;
+    const peers = this.knownMembers.list().filter(({ id }) => id !== memberId);
+    const isInitialMember = this.timeline.isOpen && members().length > 0;
+    return this.node.abstainDuring(async () => {
+      if (isInitialMember) await beforeBootstrap?.();
+      await Promise.all(
+        peers.map(({ id }) => peerClient.callPeer(id, { originId: memberId, request }, timeoutMs)),
+      );
+    });
+  }
+
+  /**
+   * The latest incarnation of `peer` that this member knows of.
+   *
+   * Entries that are not applied count too: after a crash, those that the key space has not stored
+   * are applied again only when there is a leader, and this check decides who may elect it. They
+   * need not be committed, because the directory of a member records an incarnation before it is
+   * published.
+   */
+  latestIncarnation(peer: bigint): Incarnation | undefined {
+    const { consensus, lastApplied } = this.context;
+    const { log } = consensus;
+    let latest = this.knownMembers.list().find(({ id }) => id === peer)?.incarnation;
+    const first = Math.max(log.firstIndex, lastApplied() + 1);
+    for (let index = first; index <= log.lastIndex; index++) {
+      const published = publicationOf(log.at(index).payload);
+      if (
+        published?.id === peer &&
+        published.incarnation &&
+        !isSuperseded(published.incarnation, latest)
+      ) {
+        latest = published.incarnation;
+      }
+    }
+    return latest;
+  }
+
+  credentialsFor(peer: bigint): Credentials {
+    const { clusterId, timeline, incarnation } = this;
+    const { memberId: fromId, consensus } = this.context;
+    const knownIncarnation = this.latestIncarnation(peer);
+    const hasLeader = consensus.hasActiveLeader();
+    return { clusterId, timeline, fromId, incarnation, knownIncarnation, hasLeader };
+  }
+
+  /**
+   * Whether a connection to a peer may be used. Call this only for a member of the cluster, because
+   * this member may stop if the peer knows a later incarnation of it.
+   */
+  accepts(peer: Credentials): boolean {
+    const { consensus, logger } = this.context;
+    const { fromId, incarnation } = peer;
+    const refuse = (message: string): boolean => {
+      logger.error({ peer: formatId(fromId) }, message);
+      return false;
+    };
+    if (consensus.isStopped || incarnation === undefined) return false;
+    if (!isSameCluster(this, peer)) return refuse('refused a member of another timeline');
+    if (isSuperseded(this.incarnation, peer.knownIncarnation)) {
+      if (relate(this, peer) === 'same') this.#onLaterIncarnationClaimed(fromId, peer.hasLeader);
+      return refuse('refused a member that knows a later incarnation of this one');
+    }
+    if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
+      // If the peer keeps a leader, its cluster goes on without entries that this member has.
+      if (peer.hasLeader) this.node.onDivergedCluster(fromId);
+      return refuse('refused a member, because a later incarnation of it is known');
+    }
+    return true;
+  }
+
+  /**
+   * Reports a caller and returns true if it has the data of this cluster, although this member is
+   * up to date and knows of neither its addition nor its removal.
+   */
+  reportIfForgotten({ fromId: caller, timeline }: Credentials): boolean {
+    const { consensus, kv } = this.context;
+    const hasOurData = this.timeline.id !== 0n && this.timeline.id === timeline?.id;
+    const isKnown =
+      memberIdsOf(consensus.configuration).includes(caller) ||
+      kv().member(caller) !== undefined ||
+      kv().removedMembers.has(caller);
+    if (!hasOurData || isKnown || !consensus.knowsRecentCommits()) return false;
+    this.onDivergence(caller);
+    return true;
+  }
+
+  /** Called whenever `peer` has refused this member for that reason. This member may stop. */
+  onForgottenBy(peer: bigint): void {
+    this.node.onDivergedCluster(peer);
+  }
+
+  /**
+   * Stops the member, but records nothing. If the cluster has accepted this incarnation, the member
+   * stops only when the peer has a leader and it has none itself. Otherwise a single peer could
+   * stop a working majority during an election. The peer repeats its claim with each connection.
+   */
+  #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
+    const { clock, heartbeatIntervalMs, kv, consensus } = this.context;
+    if (this.isPublished) this.onDivergence(peer);
+    // A diverged peer knows only incarnations from a log that the cluster has abandoned.
+    if (kv().alarms.find(AlarmType.diverged, peer)) return;
+    if (this.isPublished && (consensus.hasActiveLeader() || !peerHasLeader)) return;
+    this.node.halt();
+    // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
+    void clock
+      .sleep(heartbeatIntervalMs)
+      .then(() => this.leave(refusalOf(this.store.incarnations)));
+  }
+
+  /** Called when the cluster may know of another incarnation of this member. */
+  onMembers(): void {
+    if (this.refusal !== null) this.#stop();
+  }
+
+  /** Called before this incarnation is published. */
+  async record(): Promise<void> {
+    const { incarnations } = this.store;
+    if (incarnations.published < this.incarnation.number) {
+      await this.store.saveIncarnations({ ...incarnations, published: this.incarnation.number });
+    }
+  }
+
+  /**
+   * The directory records the refusal: its next incarnation may have a higher number than the other
+   * one.
+   */
+  #stop(): void {
+    const { consensus, logger } = this.context;
+    if (consensus.isStopped) return;
+    this.node.halt();
+    const { incarnations } = this.store;
+    const onRecorded = (): void => this.leave(refusalOf(incarnations));
+    this.store
+      .saveIncarnations({ ...incarnations, isRefused: true })
+      .then(onRecorded, (thrown: unknown) => {
+        logger.error(
+          { err: asError(thrown) },
+          'the data directory does not record that it was refused',
+        );
+        onRecorded();
+      });
+  }
+}
+
+function refusalOf({ published }: IncarnationRecord): MemberError {
+  if (published > 0) {
+    const text =
+      'the cluster knows a later incarnation of this member: this data directory is a copy, ' +
+      'or was put back from an older one. Keep the copy ' +
+      'that is in use; if none is, see docs/how-to/runbooks.md, "A copy of a data directory"';
+    return new MemberError('MEMBER_DATA_COPIED', text);
+  }
+  const text =
+    'the cluster knows an earlier incarnation of this member with another data directory. ' +
+    'This one lacks the votes and entries that the member has ' +
+    'acknowledged. Restore the other data directory, ' +
+    'or remove this member from the cluster and add a new one';
+  return new MemberError('MEMBER_DATA_LOST', text);
+}

@@ -1,0 +1,228 @@
+import type { AuditLog } from '../api/interceptors/audit-log.js';
+import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
+import type { ServerConfig } from '../config/server-config.js';
+import { urlsOf } from '../config/urls.js';
+import { TICK_MS, TickClock } from '../lib/clock.js';
+import { CACHE_BYTES, MAX_UNFLUSHED_BYTES, MIN_FREE_BYTES } from '../lib/limits.js';
+import type { Logger } from '../lib/logger.js';
+import { SystemRandom } from '../lib/random.js';
+import type { NewIdentity } from '../lifecycle/decision.js';
+import type { MemberHost } from '../lifecycle/ports.js';
+import type { Member } from '../member/member.js';
+import type { MemberOptions } from '../member/options.js';
+import { connectionLimitsOfProcess } from '../net/descriptors.js';
+import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
+import type { MemberId } from '../raft/messages.js';
+import { defaultRaftOptions } from '../raft/options.js';
+import type { ServiceTable } from '../rpc/handlers.js';
+import { ReceiveLimit } from '../rpc/receive-limit.js';
+import type { openDataDirectory } from '../storage/leveldb/level-disk.js';
+import { isSecureUrl } from '../tls/listeners.js';
+import type { Handshake } from '../transport/handshake.js';
+import type { JoinHandler } from '../transport/join.js';
+import { PeerMeters } from '../transport/peer-meters.js';
+import { PEER_URL } from '../transport/peer-urls.js';
+import { startPeerServer } from '../transport/server.js';
+import { GrpcTransport } from '../transport/transport.js';
+import { logIgnoredOptions } from './ignored-options.js';
+import { serveClients } from './serve-clients.js';
+import { API, type Startup, TRANSPORT } from './startup.js';
+import { openPeerTls } from './tls.js';
+
+const MIN_LARGEST_REQUESTS = 16;
+
+/** One member with its listeners. */
+export interface Served {
+  readonly member: Member;
+  /** The services for clients, for callers in this process. */
+  readonly tables: readonly ServiceTable[];
+  readonly budget: MemoryBudget;
+  /** URLs with the actual ports. Empty without listeners of the kind. */
+  readonly clientUrls: readonly string[];
+  readonly httpUrls: readonly string[];
+  readonly peerUrls: readonly string[];
+  /**
+   * Resolves when the member has published its name and client URLs, and has applied all entries
+   * that were committed before. In a self-managed cluster it also has the vote that it is due.
+   * Never resolves after `stop`.
+   */
+  readonly ready: Promise<void>;
+  /** The metrics of the member without those of the process, in the text format of Prometheus. */
+  readonly metrics: () => Promise<string>;
+  /** Whether a peer has answered recently. */
+  readonly reaches: (peer: MemberId) => boolean;
+  /** Reopens the audit log, after it was rotated. */
+  reopenFiles(): void;
+}
+
+/** Connects a member to the clock, the disk and the network of this machine. */
+export async function prepareMember(
+  startup: Startup,
+  directory: Awaited<ReturnType<typeof openDataDirectory>>,
+  identity: NewIdentity,
+  hasData: boolean,
+): Promise<MemberHost<Served>> {
+  const { config, logger, resources, network, secret } = startup;
+  if (hasData && config.restoreFrom !== null) {
+    logger.info({}, 'restoring no backup, because the member has data');
+  }
+  if (containerLimit() < MIN_CONTAINER_BYTES) {
+    const sizes = { limitBytes: containerLimit(), neededBytes: MIN_CONTAINER_BYTES };
+    logger.warn(sizes, 'the memory limit is too low, the member may be killed under load');
+  }
+  const audit = await openAudit(config, logger);
+  resources.add(() => audit?.close());
+  let attached: { readonly member: Member; readonly handshake: Handshake };
+  const meters = new PeerMeters();
+  const transport = new GrpcTransport({
+    memberId: identity.memberId,
+    logger: logger.child(TRANSPORT),
+    meters,
+    secret,
+    get tls() {
+      return network.tls?.client ?? null;
+    },
+    get handshake() {
+      return attached.handshake;
+    },
+    mayBeAbsent: (id) => mayBeAbsent(attached.member, id),
+  });
+  resources.add(() => transport.close());
+
+  return {
+    options: memberOptions(config, identity),
+    ports: {
+      clock: new TickClock(),
+      random: new SystemRandom(),
+      disk: directory.disk,
+      transport,
+      peerClient: transport,
+      logger,
+      requireMemory: requireHeapFor,
+      onMembershipChange: startup.onMembershipChange,
+    },
+    async attach(member, handshake) {
+      attached = { member, handshake };
+      const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
+      network.tls ??= await openPeerTls(config, urls, logger.child(TRANSPORT));
+    },
+    setPeers: (peers) => transport.setPeers(peers),
+    async serve(member, answers, signals) {
+      if (hasData && config.selfManagement === null) logIgnoredOptions(config, member, logger);
+      const budget = clientBudget(config, member, logger.child(API));
+      const peerServer = await startPeerServer(transport, {
+        listenUrls: peerListenUrls(config, member),
+        tls: network.tls?.server ?? null,
+        handler: member.peerHandler,
+        describeCluster: () => (member.members().length > 0 && answers.describe().cluster) || null,
+        join: config.selfManagement ? checkingUrls(answers) : undefined,
+        maxConnections: connectionLimitsOfProcess().peers,
+        budget,
+      });
+      resources.add(() => peerServer.close());
+      const parts = { member, budget, audit, disk: directory.meters, peers: meters, ...signals };
+      return {
+        ...(await serveClients(startup, parts)),
+        member,
+        budget,
+        peerUrls: peerServer.addresses,
+        reaches: (peer) => meters.of(peer).isActive,
+        reopenFiles: () => audit?.reopen(),
+      };
+    },
+  };
+}
+
+/** An embedded member without listen URLs uses its advertised ones when it has peers. */
+function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): readonly string[] {
+  const members = member.members();
+  if (listenPeerUrls.length > 0 || members.length <= 1) return urlsOf(listenPeerUrls);
+  return members.find(({ id }) => id === member.memberId)?.peerURLs ?? [];
+}
+
+/** Refuses to admit a replica whose URLs the members could not use. */
+function checkingUrls(answers: JoinHandler): JoinHandler {
+  return {
+    describe: () => answers.describe(),
+    async admit(args) {
+      const { peerURLs } = args;
+      if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {
+        throw new Error('its peer URLs are not valid');
+      }
+      if (answers.describe().peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
+        throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
+      }
+      return answers.admit(args);
+    },
+  };
+}
+
+/** In a self-managed cluster, learners come and go with each deploy. An absent voter matters. */
+function mayBeAbsent(member: Member, peer: bigint): boolean {
+  const members = member.members();
+  const record = members.find(({ id }) => id === peer);
+  // Its addition is not applied yet.
+  if (!record) return members.some(({ management }) => management);
+  const { isLearner, management, incarnation } = record;
+  return isLearner && !!management && (management.isStopping || !incarnation);
+}
+
+/** The module is loaded only when it is used. @throws AuditFileError */
+async function openAudit(
+  { auditLog, name }: ServerConfig,
+  logger: Logger,
+): Promise<AuditLog | null> {
+  if (auditLog === null) return null;
+  const { AuditLog } = await import('../api/interceptors/audit-log.js');
+  return AuditLog.open({ path: auditLog, member: name, logger });
+}
+
+/** Clients get a part of the heap, and always room for some requests of the largest size. */
+function clientBudget(config: ServerConfig, member: Member, logger: Logger): MemoryBudget {
+  const minBytes = MIN_LARGEST_REQUESTS * new ReceiveLimit(config.maxRequestBytes).bytes;
+  return new MemoryBudget({
+    limitBytes: Math.max(minBytes, Math.min(heapLimits().clientBytes, MAX_BUDGET_BYTES)),
+    isAuthEnabled: () => member.auth.view.isEnabled,
+    scheduler: member.scheduler,
+    logger,
+  });
+}
+
+function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptions {
+  const { keyBytes, bufferScale } = heapLimits();
+  const scaled = (bytes: number) => Math.floor(bufferScale * bytes);
+  return {
+    ...identity,
+    name: config.name,
+    zone: config.zone,
+    clientURLs: urlsOf(config.advertiseClientUrls),
+    ...(config.selfManagement && { selfManagement: config.selfManagement }),
+    strictReconfigCheck: config.strictReconfigCheck,
+    maxLearners: config.maxLearners,
+    maxRequestBytes: config.maxRequestBytes,
+    maxLeasesPerUser: config.maxLeasesPerUser,
+    tokenTtlMs: config.authTokenTtlSeconds * 1000,
+    slowApplyMs: config.warningApplyDurationMs,
+    ...(config.quotaBytes === null ? {} : { quotaBytes: config.quotaBytes }),
+    ...(config.autoCompaction && { autoCompaction: config.autoCompaction }),
+    comparison: config.comparison,
+    reserveBytes: MIN_FREE_BYTES,
+    maxMemoryBytes: keyBytes,
+    tuning: { cacheBytes: scaled(CACHE_BYTES), maxUnflushedBytes: scaled(MAX_UNFLUSHED_BYTES) },
+    raft: {
+      ...defaultRaftOptions,
+      maxLogBytes: scaled(defaultRaftOptions.maxLogBytes),
+      maxUncommittedBytes: scaled(defaultRaftOptions.maxUncommittedBytes),
+      heartbeatIntervalMs: config.heartbeatIntervalMs,
+      // As seldom as possible, because each check wakes up an idle process.
+      pollIntervalMs: Math.min(
+        TICK_MS,
+        Math.max(defaultRaftOptions.pollIntervalMs, config.heartbeatIntervalMs),
+      ),
+      electionTimeoutMs: config.electionTimeoutMs,
+      preVote: config.preVote,
+      snapshotCount: config.snapshotCount,
+      snapshotCatchupEntries: config.snapshotCatchupEntries,
+    },
+  };
+}

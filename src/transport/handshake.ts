@@ -1,0 +1,34 @@
+import type { MemberId } from '../raft/messages.js';
+import type { Introduction } from '../rpc/generated/raftkv.raft.js';
+import type { CallStatus } from '../rpc/handlers.js';
+
+/**
+ * Decides which connections between members may be used. Both ends introduce themselves with their
+ * first message, the caller first. src/lifecycle/handshake.ts has the rules.
+ */
+export interface Handshake {
+  introduce(peer: MemberId, isForEntries: boolean): Introduction;
+  /** Judges the introduction of a caller. Never rejects. */
+  answer(introduction: Introduction, caller: Caller): Promise<HandshakeAnswer>;
+  /** Judges the introduction of a peer that this member has called. Null accepts it. */
+  checkAnswer(introduction: Introduction): CallStatus | null;
+  /** Called when a peer has ended a connection of this member during the handshake. */
+  onRefused(peer: MemberId, reason: string): void;
+  /** Returns why a request on an open connection is refused, or null. */
+  checkRequest(peer: MemberId): string | null;
+}
+
+/** What the transport knows about a caller. */
+export interface Caller {
+  /** Returns why its certificate is not valid for a member with these URLs, or null. */
+  checkCertificate(peerURLs: readonly string[]): string | null;
+  /** Whether the process with the caller's member ID and this incarnation ID still answers. */
+  isRunning(incarnationId: bigint): Promise<boolean>;
+}
+
+export interface HandshakeAnswer {
+  /** Sent first, if present. */
+  readonly introduction?: Introduction;
+  /** Ends the connection, if present. */
+  readonly refusal?: CallStatus | undefined;
+}

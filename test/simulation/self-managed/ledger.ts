@@ -1,0 +1,161 @@
+import { CommandKind } from '../../../src/kv/commands.js';
+import type { KvResult } from '../../../src/kv/results.js';
+import { promised } from '../../../src/member/api.js';
+import type { Member } from '../../../src/member/member.js';
+import { judge } from '../../../src/member/status/verdict.js';
+import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
+import { DATABASES, KV_DATABASES } from '../../../src/storage/disk.js';
+import { assertInvariant } from '../violation.js';
+import { request } from './clients.js';
+import type { Replica } from './replica.js';
+import type { World } from './world.js';
+
+/** Each write has a key of its own, which can be found in responses and on disks. */
+const KEY = /write-\d+;/g;
+const ALL_KEYS = RangeRequest.decode(RangeRequest.encode({ key: '\0', rangeEnd: '\0' }));
+
+interface Write {
+  readonly key: string;
+  readonly environment: string;
+  readonly sentMs: number;
+  /** The member that has acknowledged it. */
+  by?: Member;
+}
+
+/**
+ * The writes of the clients, and what must hold for them after an operator's mistake. The checks of
+ * consensus do not apply, because they assume that a disk never forgets.
+ */
+export class Ledger {
+  readonly #writes = new Map<string, Write>();
+  /** What linearizable reads have returned, by leader and revision. */
+  readonly #contents = new Map<string, string>();
+  #mistakeMs = 0;
+  /** The applied writes that the last mistake has left on any disk. */
+  #spared = new Set<string>();
+  /** When the first machine was cloned. */
+  clonedMs = Infinity;
+
+  constructor(private readonly world: World) {}
+
+  /** @param deletesData whether the operator has asked for that */
+  onMistake(deletesData = false): void {
+    this.#mistakeMs = this.world.scheduler.nowMs;
+    this.#spared = deletesData ? new Set() : this.#onDisks(KV_DATABASES);
+  }
+
+  /** Whether a member has acknowledged a write in production since the last mistake. */
+  hasServed(member: Member): boolean {
+    return this.#acknowledged().some(
+      (one) => one.by === member && one.environment === 'production',
+    );
+  }
+
+  write(replica: Replica): Promise<boolean> {
+    const { environment } = replica;
+    const key = `write-${this.#writes.size};`;
+    const write: Write = { key, environment, sentMs: this.world.scheduler.nowMs };
+    this.#writes.set(key, write);
+    return request(this.world, replica, async (member) => {
+      await promised((done) =>
+        member.propose(CommandKind.put, PutRequest.encode({ key }), {}, done),
+      );
+      write.by = member;
+    });
+  }
+
+  /** Resolves to the keys of a linearizable read, or to null. */
+  async read(replica: Replica): Promise<string[] | null> {
+    let keys: string[] | null = null;
+    await request(this.world, replica, async (member) => {
+      const { body, revision } = await promised<KvResult>((done) =>
+        member.range(ALL_KEYS, {}, done),
+      );
+      keys = keysIn(Buffer.from(body));
+      this.#checkRead(replica, member, revision, keys);
+    });
+    return keys;
+  }
+
+  #checkRead(replica: Replica, member: Member, revision: number, keys: readonly string[]): void {
+    const { name, environment, process } = replica;
+    const foreign = keys
+      .map((key) => this.#writes.get(key)!)
+      .find((write) => write.environment !== environment && write.sentMs > this.clonedMs);
+    const text = () => `${name} in ${environment} has ${foreign?.key} of ${foreign?.environment}`;
+    assertInvariant(foreign === undefined, 'separate environments', text);
+
+    const own = process?.connections;
+    const leader = member.isLeader ? own : own?.peerOf(member.consensus.leaderId ?? 0n);
+    if (!leader) return;
+    const moment = `${leader.endpoint} ${revision}`;
+    const expected = this.#contents.get(moment) ?? keys.join('');
+    this.#contents.set(moment, expected);
+    assertInvariant(
+      expected === keys.join(''),
+      'equal states',
+      () => `${name} and another member with its leader differ at revision ${revision}`,
+    );
+  }
+
+  /** Call it when the world has calmed down, and no client writes. */
+  async checkEnd(): Promise<void> {
+    const { world } = this;
+    const healthy = await world.finish(
+      'the last reads',
+      Promise.all(world.replicas.map((replica) => this.#readIfHealthy(replica))),
+    );
+    for (const one of healthy.flat()) {
+      const { name, environment } = one.replica;
+      const other = healthy
+        .flat()
+        .find(
+          ({ replica, keys }) => replica.environment === environment && `${keys}` !== `${one.keys}`,
+        );
+      const text = () => `${name} and ${other?.replica.name} differ, and both report health`;
+      assertInvariant(other === undefined, 'health', text);
+      // A repair may lose the writes of the cluster that it replaces.
+      const { ancestors } = one.member.identity.timeline;
+      const lost = this.#acknowledged()
+        .filter((write) => write.environment === environment)
+        .filter(({ by }) => !ancestors.includes(by!.identity.timeline.id))
+        .find(({ key }) => !one.keys.includes(key));
+      assertInvariant(!lost, 'no silent loss', () => `${name} lacks ${lost?.key} and is healthy`);
+    }
+    const stored = this.#onDisks(DATABASES);
+    const kept = [...this.#spared, ...this.#acknowledged().map(({ key }) => key)];
+    const deleted = kept.find((key) => !stored.has(key));
+    assertInvariant(!deleted, 'no deleted data', () => `${deleted} is on no disk any more`);
+    world.count(healthy.flat().length > 0 ? 'end: healthy' : 'end: a problem is reported');
+  }
+
+  async #readIfHealthy(replica: Replica) {
+    const member = replica.isReady ? replica.serving : null;
+    let state = '';
+    const asked = request(this.world, replica, async (serving) => {
+      ({ state } = judge(await serving.describeMembers()));
+    });
+    const answers = Promise.all([this.read(replica), asked]);
+    const [keys] = (await Promise.race([answers, this.world.sleep(1_000)])) ?? [];
+    return member && keys && state === 'healthy' ? [{ replica, member, keys }] : [];
+  }
+
+  #acknowledged(): Write[] {
+    return [...this.#writes.values()].filter(({ by, sentMs }) => by && sentMs > this.#mistakeMs);
+  }
+
+  #onDisks(names: readonly string[]): Set<string> {
+    const volumes = this.world.replicas.flatMap(({ volume, folders }) => [
+      volume,
+      ...folders.values(),
+    ]);
+    const databases = volumes.flatMap(({ databases }) =>
+      names.flatMap((name) => databases.get(name) ?? []),
+    );
+    return new Set(databases.flatMap(({ synced }) => [...synced.values()].flatMap(keysIn)));
+  }
+}
+
+function keysIn(bytes: Buffer): string[] {
+  return bytes.toString('latin1').match(KEY) ?? [];
+}

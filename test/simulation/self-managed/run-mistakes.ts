@@ -1,0 +1,288 @@
+import { CommandKind } from '../../../src/kv/commands.js';
+import { RaftkvError } from '../../../src/lib/errors.js';
+import { promised } from '../../../src/member/api.js';
+import type { Member } from '../../../src/member/member.js';
+import {
+  RestoreRequest,
+  RestoreRequest_Step as Step,
+} from '../../../src/rpc/generated/raftkv.status.js';
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
+import { override } from '../override.js';
+import { assertInvariant } from '../violation.js';
+import { request } from './clients.js';
+import { FAULTS } from './faults.js';
+import { Ledger } from './ledger.js';
+import { calm, type Profile } from './profile.js';
+import type { Replica } from './replica.js';
+import { heal } from './run-seed.js';
+import type { Discovery } from '../../../src/lifecycle/survey.js';
+import { type Ports, World, type WorldOptions } from './world.js';
+
+/** Election timeouts in which every member surveys the others, and a diverged one stops. */
+const CALM_TIMEOUTS = 18;
+/** A survey with a silent address, and the stop of a member. */
+const SEEN_LEADER_MS = 4_000;
+/** A process may exit with these errors after a mistake. Each has a remedy in the runbooks. */
+const CLEAR_ERRORS = ['RAFT_DIVERGED'];
+const CLEAR_STATIC_ERRORS = [
+  'MEMBER_DATA_COPIED',
+  'MEMBER_DATA_LOST',
+  'MEMBER_REPLACED',
+  'MEMBER_CANNOT_JOIN',
+  'STORAGE_OTHER_MEMBER',
+];
+
+/** What an operator has at hand. */
+interface Operator {
+  readonly world: World;
+  readonly random: SeededRandom;
+  readonly ledger: Ledger;
+  /** The original machines, each with the snapshots of its disk. */
+  readonly snapshots: ReadonlyMap<Replica, VolumeImage[]>;
+  readonly backups: Buffer[];
+}
+
+export const MISTAKES = {
+  /** The machines return to snapshots of the same moment, or of different ones. */
+  rollback(operator) {
+    const moment = operator.random.below(2 ** 16);
+    const isSameMoment = operator.random.chance(0.6);
+    for (const replica of someMachines(operator)) {
+      const images = operator.snapshots.get(replica)!;
+      replica.crash('power');
+      replica.loadImage(
+        isSameMoment ? images[moment % images.length]! : operator.random.pick(images),
+      );
+      replica.bootAfter(operator.random.real(0, 500));
+    }
+  },
+  /** The clones have the secret of the originals, and their own `--join`. */
+  'clone for staging'(operator) {
+    const { world, ledger } = operator;
+    ledger.clonedMs = Math.min(ledger.clonedMs, world.scheduler.nowMs);
+    const environment = `staging ${world.scheduler.nowMs}`;
+    for (const original of someMachines(operator)) clone(operator, original, environment);
+  },
+  'clone in production': (operator) => clone(operator, someMachines(operator)[0]!, 'production'),
+  /** The member is only cut off, and the others go on. */
+  async 'repair at the wrong member'(operator) {
+    const { world, random, ledger } = operator;
+    const [target] = someMachines(operator) as [Replica];
+    FAULTS.isolation({ world, random, target, holdMs: random.real(1_000, 2_000) });
+    await world.pass(700);
+    void request(world, target, async (member) => {
+      if ((await member.planRepair()).refusal !== '' || member.isStopped) return;
+      ledger.onMistake();
+      target.repair();
+    });
+  },
+  restore(operator) {
+    const { world, random, backups } = operator;
+    if (backups.length === 0) return;
+    const id = BigInt(1 + random.below(2 ** 32));
+    const backup = random.pick(backups);
+    void request(world, someMachines(operator)[0]!, (member) => restore(member, id, backup));
+  },
+  /** If no disk is left, the replicas may restore a backup by themselves. */
+  'loss of disks'(operator) {
+    for (const replica of someMachines(operator)) {
+      replica.crash('power');
+      replica.loseData();
+      replica.bootAfter(operator.random.real(0, 500));
+    }
+  },
+  'new addresses'(operator) {
+    for (const replica of someMachines(operator)) replica.changeAddress();
+  },
+} satisfies Record<string, (operator: Operator) => void | Promise<void>>;
+
+export type Mistake = keyof typeof MISTAKES;
+
+/** Without discovery, a member cannot follow another one to a new address. */
+const STATIC_MISTAKES: readonly Mistake[] = [
+  'rollback',
+  'repair at the wrong member',
+  'restore',
+  'loss of disks',
+];
+const TROUBLES = ['crash', 'crash', 'crash of the leader', 'pause', 'isolation'] as const;
+
+function drawMistakesProfile(random: SeededRandom): Profile {
+  const isStatic = random.chance(0.2);
+  const voters = random.pick([1, 3, 3, 3]);
+  const limits = { snapshotCount: random.between(3, 30), snapshotCatchupEntries: random.below(6) };
+  return {
+    ...calm,
+    isStatic,
+    voters,
+    replicas: isStatic ? voters : Math.max(2, voters + Number(random.chance(0.25))),
+    hasBackups: random.chance(0.3),
+    raft: { ...calm.raft, ...limits },
+  };
+}
+
+/**
+ * Runs one seed in which an operator makes one or two mistakes, amid crashes and elections. Ledger
+ * has most of the checks.
+ *
+ * @throws InvariantViolation
+ */
+export async function runMistakesSeed(
+  options: WorldOptions & { readonly mistakes?: readonly Mistake[] },
+): Promise<void> {
+  const drawn = drawMistakesProfile(new SeededRandom(BigInt(options.seed)));
+  const world: World = new World({
+    ...options,
+    profile: { ...drawn, ...options.profile },
+    checksConsensus: false,
+    mutatePorts: (ports, replica) =>
+      checkingSetAside(world, options.mutatePorts?.(ports, replica) ?? ports),
+    mutate(member) {
+      options.mutate?.(member);
+      member.onRestored(() => ledger.onMistake(true));
+      override(member, 'leave', (leave) => (reason) => {
+        world.guard(() => checkStop(member, reason));
+        leave(reason);
+      });
+    },
+  });
+  const { profile, random, scheduler } = world;
+  const ledger = new Ledger(world);
+  const checkStop = (member: Member, { code, message }: RaftkvError): void => {
+    const isAskedFor = ['MEMBER_STOPPED', 'MEMBER_REPLACED'].includes(code);
+    const isServing = member.consensus.isVoter && ledger.hasServed(member);
+    // Nothing tells a clone in the same environment from its original.
+    const isExcused = isAskedFor || made.includes('clone in production');
+    const text = () => `${member.options.name} has served, and stops: ${message}`;
+    assertInvariant(!isServing || isExcused, 'serving majority', text);
+  };
+  world.isExpected = (replica, error) => {
+    if (!(error instanceof RaftkvError)) return false;
+    const member = replica.process?.member;
+    if (member) world.guard(() => checkStop(member, error));
+    return [...CLEAR_ERRORS, ...(profile.isStatic ? CLEAR_STATIC_ERRORS : [])].includes(error.code);
+  };
+
+  const possible = profile.isStatic ? STATIC_MISTAKES : (Object.keys(MISTAKES) as Mistake[]);
+  const drawMistake = () => (random.chance(0.3) ? 'rollback' : random.pick(possible));
+  const made = options.mistakes ?? Array.from({ length: random.pick([1, 1, 2]) }, drawMistake);
+  scheduler.note(JSON.stringify({ ...profile, mistakes: made }));
+  const replicas = world.add(profile.replicas, 10);
+  for (const replica of replicas) world.addresses.assign(replica);
+  await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
+  void world.spawn(runClients(world, ledger));
+
+  const snapshots = new Map(replicas.map((replica) => [replica, []]));
+  const operator: Operator = { world, random, ledger, snapshots, backups: [] };
+  for (let step = random.between(1, 3); step > 0; step--) {
+    takeSnapshots(operator);
+    await passWithTroubles(operator);
+  }
+  for (const mistake of made) {
+    // The others then decide without this machine, and meet it later.
+    if (random.chance(0.5)) stopForAWhile(operator, random.pick(replicas));
+    scheduler.note(`mistake: ${mistake}`);
+    world.count(`mistake: ${mistake}`);
+    await MISTAKES[mistake](operator);
+    ledger.onMistake(mistake === 'restore');
+    await passWithTroubles(operator);
+  }
+  await passWithTroubles(operator);
+
+  heal(world);
+  for (const replica of world.replicas) replica.launch();
+  await passWithTroubles(operator, false);
+  await world.pass((CALM_TIMEOUTS / 2) * profile.raft.electionTimeoutMs);
+  world.phase = 'ending';
+  await world.pass((CALM_TIMEOUTS / 2) * profile.raft.electionTimeoutMs);
+  await ledger.checkEnd();
+}
+
+/** A replica sets its data aside only when it has just seen that others have a leader. */
+function checkingSetAside(world: World, ports: Ports): Ports {
+  let sawLeaderMs = -Infinity;
+  const discovery = (signal: AbortSignal): Discovery => {
+    const { discover, describe } = ports.network.discovery(signal);
+    const observe = (answer: Awaited<ReturnType<typeof describe>>) => {
+      if (answer.leaderId !== 0n) sawLeaderMs = world.scheduler.nowMs;
+      return answer;
+    };
+    return { discover, describe: (...call) => describe(...call).then(observe) };
+  };
+  override(ports.folders, 'moveAside', (moveAside) => () => {
+    const hasSeenLeader = world.scheduler.nowMs - sawLeaderMs < SEEN_LEADER_MS;
+    const text = () => `${ports.settings.name} sets its data aside, although nobody has a leader`;
+    world.guard(() => assertInvariant(hasSeenLeader, 'durability', text));
+    return moveAside();
+  });
+  return { ...ports, network: { ...ports.network, discovery } };
+}
+
+async function runClients(world: World, ledger: Ledger): Promise<void> {
+  const random = world.random.fork('client');
+  for (let count = 1; world.phase !== 'ending'; count++) {
+    void ledger.write(random.pick(world.replicas));
+    if (count % 8 === 0) for (const replica of world.replicas) void ledger.read(replica);
+    await world.sleep(random.exponential(world.phase === 'faults' ? 50 : 150));
+  }
+}
+
+/** Restarts and elections, in which members meet again and lack a leader for a moment. */
+async function passWithTroubles({ world, random }: Operator, isAny = true): Promise<void> {
+  await world.pass(random.real(50, 400));
+  const target = (!isAny && world.leader) || random.pick(world.replicas);
+  if (isAny) {
+    FAULTS[random.pick(TROUBLES)]({ world, random, target, holdMs: random.logUniform(20, 600) });
+  } else if (random.chance(0.5)) {
+    target.pause();
+    await world.pass(2 * world.profile.raft.electionTimeoutMs);
+    target.resume();
+  }
+  await world.pass(random.real(50, 600));
+}
+
+function stopForAWhile({ world, random }: Operator, replica: Replica): void {
+  replica.crash();
+  replica.isHeldDown = true;
+  world.scheduler.after(random.real(500, 3_000), 'return', () => {
+    replica.isHeldDown = false;
+    replica.launch();
+  });
+}
+
+/** Of all disks, and a backup of any member. */
+function takeSnapshots({ world, random, snapshots, backups }: Operator): void {
+  for (const [{ volume }, images] of snapshots) images.push(volume.image());
+  void request(world, random.pick(world.replicas), async (member) => {
+    const backup = await member.openBackup();
+    const chunks: Buffer[] = [];
+    for (let chunk; (chunk = await backup.nextChunk());) chunks.push(chunk);
+    await backup.close();
+    backups.push(Buffer.concat(chunks));
+  });
+}
+
+/** At least one of the original machines, in random order. */
+function someMachines({ random, snapshots }: Operator): Replica[] {
+  return random.shuffle([...snapshots.keys()]).slice(0, random.between(1, snapshots.size));
+}
+
+function clone({ world, random, snapshots }: Operator, original: Replica, environment: string) {
+  const [copy] = world.add(1, 500) as [Replica];
+  copy.environment = environment;
+  copy.loadImage(random.pick([original.volume.image(), ...snapshots.get(original)!.slice(-1)]));
+}
+
+/** As `raftkv snapshot restore` into a running cluster. */
+async function restore(member: Member, id: bigint, data: Buffer): Promise<void> {
+  const steps = [
+    { step: Step.BEGIN, sizeBytes: data.length },
+    { step: Step.UPLOAD, data },
+    { step: Step.FINISH, nowMs: 1.9e12 },
+  ];
+  for (const step of steps) {
+    const command = RestoreRequest.encode({ ...step, id });
+    await promised((done) => member.propose(CommandKind.restore, command, {}, done));
+  }
+}
