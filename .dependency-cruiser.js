@@ -85,7 +85,8 @@ const PACKAGE_USERS = {
   '(classic-)?level': ['storage/leveldb'],
   pino: ['cli', 'api'],
   'prom-client': ['metrics'],
-  yargs: ['cli'],
+  'yargs(-parser)?': ['cli'],
+  '@aws-sdk/[^/]+': ['backup/stores'],
 };
 
 /** The part of src/backup that a running member uses. */

@@ -18,6 +18,8 @@ const ESM = 'dist/esm';
 const COMMONJS = 'dist/commonjs';
 const NODE = {
   bundle: true,
+  // Packages are loaded from node_modules, where scanners see them and overrides replace them.
+  packages: 'external',
   platform: 'node',
   target: 'node20',
   logLevel: 'warning',
@@ -26,14 +28,16 @@ const NODE = {
   lineLimit: 120,
   metafile: true,
 };
-/** CommonJS has no `import.meta`. */
-const IMPORT_META = {
+const TO_COMMONJS = {
+  format: 'cjs',
+  supported: { 'dynamic-import': false },
+  // CommonJS has no `import.meta`.
   banner: { js: "const importMetaUrl = require('node:url').pathToFileURL(__filename).href;" },
   define: { 'import.meta.url': 'importMetaUrl', 'import.meta.dirname': '__dirname' },
 };
 /** Node.js defines these with getters, which V8 would call at each use. */
 const READ_GLOBALS = 'const { Buffer, performance, process } = globalThis;';
-/** The files of all bundles, for their licences. */
+/** The files of all bundles, to find the packages among them. */
 const sources = [];
 
 async function bundle(options) {
@@ -46,72 +50,45 @@ for (const folder of [FOLDER, ESM, COMMONJS]) {
   mkdirSync(folder, { recursive: true });
 }
 
-// The source of a program stays in memory. So a member's program omits the other commands, and
-// the packages that few members use are files of their own.
-const PACKAGES = { 'age-encryption': './age.cjs', yaml: './yaml.cjs' };
-// prom-client loads these at once, for features that raftkv does not use.
-const UNUSED = /node_modules.(@opentelemetry.api.|prom-client.lib.(cluster|pushgateway|summary))/;
-await buildProgram({ entryPoints: { age: 'age-encryption', yaml: 'yaml' } }, {});
-await buildProgram(
-  {
-    entryPoints: { main: 'src/cli/main.ts' },
-    // The first loads native code. `level` must be in the bundle (src/storage/leveldb/README.md).
-    // grpc-js needs the second only for a service that raftkv does not offer.
-    external: ['classic-level', '@grpc/proto-loader'],
-  },
-  { ...PACKAGES, '../server.js': './server.cjs' },
-);
+const PROGRAM = {
+  ...TO_COMMONJS,
+  banner: { js: `${TO_COMMONJS.banner.js} ${READ_GLOBALS}` },
+};
+// The source of a program stays in memory. So a member's program omits the other commands.
+const serverIsSeparate = {
+  name: 'server',
+  setup: (bundler) =>
+    bundler.onResolve({ filter: /^\.\.\/server\.js$/ }, () => ({
+      path: './server.cjs',
+      external: true,
+    })),
+};
+await bundle({
+  ...PROGRAM,
+  entryPoints: ['src/cli/main.ts'],
+  outfile: join(FOLDER, 'main.cjs'),
+  plugins: [serverIsSeparate],
+});
 // One file for `raftkv server` and for the thread of an embedded member.
-await buildProgram(
-  {
-    stdin: {
-      contents: `
-        const { isMainThread } = require('node:worker_threads');
-        if (isMainThread) module.exports = require('./cli/server.ts');
-        else require('./embed/thread/main.ts');`,
-      resolveDir: 'src',
-    },
-    outfile: join(FOLDER, 'server.cjs'),
-    external: ['classic-level', '@grpc/grpc-js'],
+await bundle({
+  ...PROGRAM,
+  stdin: {
+    contents: `
+      const { isMainThread } = require('node:worker_threads');
+      if (isMainThread) module.exports = require('./cli/server.ts');
+      else require('./embed/thread/main.ts');`,
+    resolveDir: 'src',
   },
-  PACKAGES,
-);
-await bundle({
-  entryPoints: ['src/cli/healthcheck.ts'],
-  format: 'esm',
-  outdir: FOLDER,
+  outfile: join(FOLDER, 'server.cjs'),
 });
-await bundle({
-  entryPoints: ['src/api/auth/bcrypt-thread.mjs'],
-  format: 'esm',
-  outfile: join(FOLDER, 'bcrypt-thread.mjs'),
-});
-
-/** @param files the imports that become a `require` of another file in FOLDER */
-function buildProgram(options, files) {
-  const setup = (bundler) => {
-    bundler.onResolve({ filter: /./ }, ({ path }) =>
-      Object.hasOwn(files, path) ? { path: files[path], external: true } : undefined,
-    );
-    bundler.onLoad({ filter: UNUSED }, () => ({ contents: '' }));
-  };
-  return bundle({
-    ...IMPORT_META,
-    banner: { js: `${IMPORT_META.banner.js} ${READ_GLOBALS}` },
-    ...options,
-    plugins: [{ name: 'files', setup }],
-    supported: { 'dynamic-import': false },
-    outdir: options.outfile ? undefined : FOLDER,
-    outExtension: { '.js': '.cjs' },
-    format: 'cjs',
-  });
-}
+await bundle({ entryPoints: ['src/cli/healthcheck.ts'], format: 'esm', outdir: FOLDER });
+cpSync('src/api/auth/bcrypt-thread.mjs', join(FOLDER, 'bcrypt-thread.mjs'));
 
 // dist/commonjs is the library for tools that cannot `require` an ES module, such as Jest. It also
 // has the types of both. The entries of a library share their code, and so their classes.
 const ENTRIES = { index: 'index', client: 'client', etcd: 'etcd', testing: 'testing/index' };
 // Only programs read configuration files.
-const LIBRARY = { external: ['@grpc/grpc-js', './src/config/file.*'] };
+const LIBRARY = { external: ['./src/config/file.*'] };
 
 await bundle({
   ...LIBRARY,
@@ -122,7 +99,7 @@ await bundle({
 });
 await bundle({
   ...LIBRARY,
-  ...IMPORT_META,
+  ...TO_COMMONJS,
   stdin: {
     contents: Object.entries(ENTRIES)
       .map(([name, path]) => `exports.${name} = () => require('./${path}.ts');`)
@@ -130,8 +107,6 @@ await bundle({
     resolveDir: 'src',
   },
   outfile: join(COMMONJS, 'library.js'),
-  format: 'cjs',
-  supported: { 'dynamic-import': false },
 });
 writeFileSync(join(COMMONJS, 'package.json'), '{ "type": "commonjs" }\n');
 // TypeScript loads neither of these by default.
@@ -164,6 +139,8 @@ await bundle({
     join('src/console', file),
   ),
   outdir: CONSOLE,
+  // A browser cannot load them from node_modules.
+  packages: 'bundle',
   loader: { '.html': 'copy', '.svg': 'copy' },
   minify: true,
   lineLimit: 0,
@@ -208,28 +185,35 @@ function namedForTracers() {
   appendFileSync(join(COMMONJS, `${path}.js`), findModule);
 }
 
-writeFileSync(join(FOLDER, 'LICENSES.txt'), licensesOf(sources));
+const folders = sources.flatMap(
+  (file) => /^.*node_modules\/(@[^/]+\/)?[^/]+/.exec(file)?.[0] ?? [],
+);
+const bundled = [...new Set(folders)].sort();
+const bom = {
+  bomFormat: 'CycloneDX',
+  specVersion: '1.5',
+  version: 1,
+  metadata: { component: { ...describe('.'), type: 'application' } },
+  components: bundled.map(describe),
+};
+writeFileSync('dist/bundled.cdx.json', `${JSON.stringify(bom, null, 2)}\n`);
+writeFileSync(
+  join(FOLDER, 'LICENSES.txt'),
+  bundled.map(readLicense).join(`\n${'-'.repeat(80)}\n\n`),
+);
 
-/**
- * The licences of the packages whose code is among `sources`, each with its text, as they ask for.
- */
-function licensesOf(sources) {
-  const texts = new Map();
-  for (const source of sources) {
-    const folder = /^.*node_modules\/(?:@[^/]+\/)?[^/]+/.exec(source)?.[0];
-    if (folder === undefined) continue;
-    const { name, version, license } = JSON.parse(
-      readFileSync(join(folder, 'package.json'), 'utf8'),
-    );
-    const files = readdirSync(folder).filter((file) => /^(licen[cs]e|notice)/i.test(file));
-    const parts = [
-      `${name} ${version} (${license})`,
-      ...files.map((file) => readFileSync(join(folder, file), 'utf8').trim()),
-    ];
-    texts.set(`${name} ${version}`, parts.join('\n\n'));
-  }
-  return [...texts.keys()]
-    .sort()
-    .map((key) => `${texts.get(key)}\n`)
-    .join(`\n${'-'.repeat(80)}\n\n`);
+/** The package in a folder as a component of CycloneDX. */
+function describe(folder) {
+  const { name, version, license } = JSON.parse(readFileSync(join(folder, 'package.json'), 'utf8'));
+  const purl = `pkg:npm/${name.replace('@', '%40')}@${version}`;
+  return { type: 'library', name, version, purl, licenses: [{ expression: license }] };
+}
+
+/** The name of a package and the text of its licence, which must accompany its code. */
+function readLicense(folder) {
+  const { name, version } = describe(folder);
+  const texts = readdirSync(folder)
+    .filter((file) => /^(licen[cs]e|notice)/i.test(file))
+    .map((file) => readFileSync(join(folder, file), 'utf8').trim());
+  return `${[`${name} ${version}`, ...texts].join('\n\n')}\n`;
 }

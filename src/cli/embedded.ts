@@ -17,7 +17,6 @@ export const embeddedFlags = {
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
 /** Other commands with a --data-dir of their own, such as `dev`, do not call a member. */
 const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
-const SERVER_DATA_DIR = '--data-dir=';
 
 const localMembers = () => import('../embed/local-client.js');
 
@@ -31,8 +30,8 @@ interface Selection {
 /** @throws Failure, or ConfigError if --embedded does not find exactly one member */
 export async function selectEmbedded(command: Command, line: CommandLine): Promise<Selection> {
   const { embedded } = readFlags(embeddedFlags, line.given);
-  const serverFlag = line.serverFlags.findLast((flag) => flag.startsWith(SERVER_DATA_DIR));
-  const dataDir = serverFlag?.slice(SERVER_DATA_DIR.length) ?? line.given.get('data-dir');
+  const serverFlag = new Map(line.serverFlags).get('data-dir');
+  const dataDir = serverFlag ?? line.given.get('data-dir');
   if (!embedded && dataDir === undefined) return { embeddedDir: null, line };
 
   const name = nameOf(command);
@@ -60,7 +59,7 @@ export async function selectEmbedded(command: Command, line: CommandLine): Promi
     );
   }
   const given = new Map([...line.given].filter(([flag]) => flag !== 'data-dir'));
-  const serverFlags = line.serverFlags.filter((flag) => !flag.startsWith(SERVER_DATA_DIR));
+  const serverFlags = line.serverFlags.filter(([flag]) => flag !== 'data-dir');
   return {
     embeddedDir: dataDir ?? (await (await localMembers()).findTemporaryMember()),
     line: { ...line, given, serverFlags },

@@ -1,15 +1,15 @@
 import yargs, { type Argv, type Options } from 'yargs';
-import { serverHelp } from '../config/help.js';
-import { boolean } from '../config/option.js';
-import { options } from '../config/options.js';
+import { boolean, type Option } from '../config/option.js';
+import { groups, options } from '../config/options.js';
 import { type Command, nameOf } from './command.js';
-import { commands } from './commands/index.js';
+import { commands, commandsByTask } from './commands/index.js';
 import { embeddedFlags } from './embedded.js';
 import { badArguments } from './failure.js';
 import { globalFlags } from './globals.js';
 import { writeOut } from './stdio.js';
 
 const WIDTH = 110;
+const GLOBAL_FLAGS_HINT = 'raftkv --help shows the global flags.';
 const SHELLS = ['bash', 'zsh', 'fish'];
 
 /**
@@ -17,59 +17,64 @@ const SHELLS = ['bash', 'zsh', 'fish'];
  * completion scripts call.
  */
 export async function showHelp(argv: readonly string[]): Promise<void> {
-  if (/completion/.test(argv[0] ?? '')) return complete(argv);
+  if (/completion/.test(argv[0] ?? '')) await complete(argv);
+  else await writeOut([await helpText(argv)]);
+}
+
+async function helpText(argv: readonly string[]): Promise<string> {
   const line = ` ${argv.join(' ')} `;
   const command = commands.find((one) => line.includes(` ${nameOf(one)} `));
-  if (command !== undefined) {
-    await writeOut([nameOf(command) === 'server' ? serverHelp() : await commandHelp(command)]);
-    return;
-  }
+  if (command !== undefined)
+    return commandHelp(command, nameOf(command) === 'server' ? groups : {});
   const group = commands.filter((one) => line.includes(` ${nameOf(one).split(' ')[0]} `));
-  let screen = screenFor('<command> [flags]').epilogue(
-    'raftkv <command> --help shows the flags of a command.',
-  );
-  for (const one of group.length > 0 ? group : commands) {
-    screen = screen.command(nameOf(one), summaryOf(one));
+  const parts = ['raftkv <command> [flags]'];
+  const tasks = group.length > 0 ? { Commands: group } : commandsByTask;
+  for (const [task, members] of Object.entries(tasks)) {
+    // yargs has only one list of commands, so each task gets a screen of its own.
+    const list = newScreen();
+    for (const one of members) list.command(nameOf(one), summaryOf(one));
+    parts.push((await list.getHelp()).replace(/^.*?(?=:\n)/s, task));
   }
-  if (group.length > 0) {
-    await writeOut([`${await screen.getHelp()}\nraftkv --help shows the global flags.\n`]);
-    return;
-  }
-  screen = screen
-    .command(
-      'completion <shell>',
-      'Generates the completion script for bash, zsh or fish: source <(raftkv completion bash)',
-    )
+  parts.push(group.length > 0 ? GLOBAL_FLAGS_HINT : await globalFlagsHelp());
+  return `${parts.join('\n\n')}\nraftkv <command> --help shows the flags of a command.\n`;
+}
+
+function globalFlagsHelp(): Promise<string> {
+  return newScreen()
     .options(globalFlags)
     .group(
       Object.keys(globalFlags),
       'Global flags, also as environment variables (RAFTKV_ENDPOINTS for --endpoints):',
     )
     .options(embeddedFlags)
-    .group(Object.keys(embeddedFlags), 'Global flags for an embedded member on this machine:');
-  await writeOut([`${await screen.getHelp()}\n`]);
+    .group(Object.keys(embeddedFlags), 'Global flags for an embedded member on this machine:')
+    .epilogue('To complete commands in bash, zsh or fish: source <(raftkv completion bash)')
+    .getHelp();
 }
 
-function screenFor(usage: string): Argv {
+function newScreen(): Argv {
   return yargs([])
     .scriptName('raftkv')
-    .usage(`raftkv ${usage}`)
     .version(false)
     .help(false)
     .parserConfiguration({ 'camel-case-expansion': false })
     .wrap(WIDTH);
 }
 
-export async function commandHelp({
-  usage,
-  description,
-  flags = {},
-  examples,
-}: Command): Promise<string> {
-  let screen = screenFor(`${usage}\n\n${description}`)
+/** @param serverGroups the flags of the server that the help lists, by subject */
+export async function commandHelp(
+  { usage, description, flags = {}, examples }: Command,
+  serverGroups: Readonly<Record<string, Record<string, Option<unknown>>>> = {},
+): Promise<string> {
+  let screen = newScreen()
+    .usage(`raftkv ${usage}\n\n${description}`)
     .options(flags)
     .group(Object.keys(flags), 'Flags:')
-    .epilogue('raftkv --help shows the global flags.');
+    .epilogue(GLOBAL_FLAGS_HINT);
+  for (const [subject, members] of Object.entries(serverGroups)) {
+    const declared = declareServerFlags(members);
+    screen = screen.options(declared).group(Object.keys(declared), `${subject}:`);
+  }
   for (const example of examples) {
     const [line = '', comment = ''] = example.split(/ +# /);
     screen = screen.example(line, comment);
@@ -120,21 +125,24 @@ async function complete(argv: readonly string[]): Promise<void> {
   else await cli.parseAsync();
 }
 
+function declareServerFlags(members: Record<string, Option<unknown>>): Record<string, Options> {
+  const declared = Object.values(members).map(({ flag, kind, help, defaultText }) => {
+    const option: Options = defaultText ? { defaultDescription: defaultText } : {};
+    option.describe = help;
+    if (kind === boolean) option.type = 'boolean';
+    else if (/^[\w.-]+(\|[\w.-]+)+$/.test(kind.label)) option.choices = kind.label.split('|');
+    else option.describe = `${help} [${kind.label}]`;
+    return [flag, option] as const;
+  });
+  return Object.fromEntries(declared);
+}
+
 /** yargs would complete short flags with two dashes. */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
-  const ofServer: Record<string, Options> = Object.fromEntries(
-    Object.values(options).map(({ flag, kind, help }) => {
-      const choices =
-        /^[\w.|-]+$/.test(kind.label) && kind.label.includes('|')
-          ? { choices: kind.label.split('|') }
-          : {};
-      return [flag, { type: kind === boolean ? 'boolean' : 'string', describe: help, ...choices }];
-    }),
-  );
   const all: Record<string, Options> = {
     ...globalFlags,
     ...embeddedFlags,
-    ...(hasServerFlags && ofServer),
+    ...(hasServerFlags && declareServerFlags(options)),
     ...flags,
   };
   return Object.fromEntries(

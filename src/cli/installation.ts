@@ -23,7 +23,7 @@ export async function readConfig({
   args: [file],
   serverFlags,
 }: Invocation): Promise<GatheredOptions & LoadedConfig> {
-  const flags = file === undefined ? serverFlags : [`--config-file=${file}`, ...serverFlags];
+  const flags = file === undefined ? serverFlags : [['config-file', file] as const, ...serverFlags];
   const gathered = await gatherOptions(flags, process.env);
   return { ...gathered, ...resolveOptions(gathered, false) };
 }

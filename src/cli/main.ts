@@ -29,7 +29,8 @@ async function run(argv: readonly string[]): Promise<number> {
     throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);
   }
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
-  if (isForHelp || argv.includes('--help') || argv.includes('-h')) {
+  const helpFlags = argv[0] === 'server' ? ['--help', '-h', '-help'] : ['--help', '-h'];
+  if (isForHelp || argv.some((word) => helpFlags.includes(word))) {
     const { showHelp } = await import('./help.js');
     await showHelp(argv);
     return ExitCode.ok;
@@ -48,7 +49,7 @@ async function run(argv: readonly string[]): Promise<number> {
   const after = parseCommandLine(own, {
     flags: { ...acceptedFlags, ...command.flags },
     maxOwnArgs,
-    isServerBoolean: server?.isBooleanFlag,
+    server,
   });
   const given = new Map([...before.given, ...after.given]);
   const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });

@@ -1,18 +1,16 @@
-import yargs, { type Options, type ParserConfigurationOptions } from 'yargs';
+import parser from 'yargs-parser';
+import { ConfigError } from '../config/errors.js';
+import type * as ServerFlags from '../config/flags.js';
 import { didYouMean } from '../config/names.js';
-import { commandError } from './failure.js';
-import { booleanOf, type Flags } from './flags.js';
+import type { Flags } from './flags.js';
 
 /** What a command accepts. */
 export interface Syntax {
   readonly flags: Flags;
-  /** The words after so many arguments are arguments too, also if they look like flags. */
+  /** The words after this many arguments are arguments too, even if they look like flags. */
   readonly maxOwnArgs?: number | undefined;
-  /**
-   * For a command that also accepts the flags of `raftkv server`. Returns whether such a flag is a
-   * boolean, or undefined if the server has no flag with this name.
-   */
-  readonly isServerBoolean?: ((name: string) => boolean | undefined) | undefined;
+  /** For a command that accepts the flags of `raftkv server`. Others do not load this module. */
+  readonly server?: typeof ServerFlags | undefined;
 }
 
 /** A parsed command line. */
@@ -22,16 +20,16 @@ export interface CommandLine {
   readonly args: readonly string[];
   /** The arguments after `--`, which `args` contains too. Null without `--`. */
   readonly dashed: readonly string[] | null;
-  /** Flags of `raftkv server`, as `--name=value`. */
-  readonly serverFlags: readonly string[];
+  /** The flags of `raftkv server` that were given. */
+  readonly serverFlags: ServerFlags.FlagTexts;
 }
 
-/** The settings with which yargs reads a line as etcdctl does. */
-const LIKE_ETCDCTL: Partial<ParserConfigurationOptions> = {
+/** The settings with which yargs reads a line as etcd and etcdctl do. */
+const LIKE_ETCD = {
   // `007` and `1e3` are keys and values, not numbers.
   'parse-numbers': false,
   'parse-positional-numbers': false,
-  // The word after a flag is its value, also in `--password -x`.
+  // The word after a flag is its value, even in `--password -x`.
   'nargs-eats-options': true,
   'duplicate-arguments-array': false,
   // A flag has no other names than those that it declares. `--no-password` is one.
@@ -39,119 +37,103 @@ const LIKE_ETCDCTL: Partial<ParserConfigurationOptions> = {
   'camel-case-expansion': false,
   'dot-notation': false,
   'short-option-groups': false,
+  'strip-aliased': true,
+  'populate--': true,
 };
 
-/** Parses the words of a command line with yargs. @throws Failure */
+/** Marks what `adapt` has added to a word. No text that was decoded from UTF-8 contains it. */
+const MARK = '\uDC00';
+
+/**
+ * Parses the words of a command line with the parser of yargs. The rest of yargs is loaded only for
+ * help and completion, because it would double the time that a command takes.
+ *
+ * @throws ConfigError
+ */
 export function parseCommandLine(words: readonly string[], syntax: Syntax): CommandLine {
-  const { maxOwnArgs } = syntax;
-  if (maxOwnArgs !== undefined) {
-    // yargs can stop only at the first argument. So it gets one more word at a time.
-    for (let count = maxOwnArgs; count < words.length; count++) {
-      const line = parseWords(words.slice(0, count), syntax);
-      if (line?.args.length === maxOwnArgs) {
-        return { ...line, args: [...line.args, ...words.slice(count)] };
-      }
+  const { maxOwnArgs = words.length } = syntax;
+  // yargs can stop only at the first argument. So it gets one more word at a time.
+  for (let count = maxOwnArgs; count < words.length; count++) {
+    const line = parseWords(words.slice(0, count), syntax);
+    if (line?.args.length === maxOwnArgs) {
+      return { ...line, args: [...line.args, ...words.slice(count)] };
     }
   }
   const line = parseWords(words, syntax);
-  if (line === null) throw commandError(`flag needs an argument: ${words.at(-1)}`);
+  if (line === null) throw new ConfigError(`flag needs an argument: ${words.at(-1)}`);
   return line;
 }
 
 /** Returns null if the last word is a flag that lacks its value. */
 function parseWords(words: readonly string[], syntax: Syntax): CommandLine | null {
-  const adapted = adapt(words, syntax);
-  if (adapted === null) return null;
-  const found = yargs(adapted.words)
-    .parserConfiguration(LIKE_ETCDCTL)
-    .help(false)
-    .version(false)
-    .options(yargsOptions(syntax.flags))
-    .fail(false)
-    .parseSync();
-  const names = Object.keys(syntax.flags).filter((name) => found[name] !== undefined);
+  const { flags, server } = syntax;
+  // Every flag takes one value. The server also has former names, which no table lists.
+  const names = [...Object.keys(flags), ...words.map(nameIn)];
+  const aliases = Object.entries(flags).map(([name, { alias = [] }]) => [name, alias] as const);
+  const { argv, error } = parser.detailed(
+    words.map((word) => adapt(word, syntax)),
+    {
+      narg: Object.fromEntries(names.map((name) => [name, 1])),
+      alias: Object.fromEntries(aliases),
+      configuration: LIKE_ETCD,
+    },
+  );
+  const { _: args, '--': dashed, ...values } = argv;
+  const unknown = args.map(String).find((word) => word.startsWith(MARK));
+  if (unknown !== undefined) throw unknownFlag(restore(unknown), syntax);
+  if (error !== null) return null;
+
+  const given = Object.entries(values).map(
+    ([name, text]) => [name, text === MARK ? 'true' : restore(text)] as const,
+  );
+  const serverFlags = given.filter(([name]) => server?.isBooleanFlag(name) !== undefined);
   return {
-    given: new Map(names.map((name) => [name, String(found[name])])),
-    args: found._.map(String),
-    dashed: adapted.dashed,
-    serverFlags: adapted.serverFlags,
+    given: new Map(given.filter((flag) => !serverFlags.includes(flag))),
+    args: [...args, ...(dashed ?? [])].map(restore),
+    dashed: dashed?.map(restore) ?? (words.at(-1) === '--' ? [] : null),
+    serverFlags,
   };
-}
-
-/** Without the defaults, because environment variables come before them. */
-function yargsOptions(flags: Flags): Record<string, Options> {
-  const options = Object.entries(flags).map(([name, { type, alias = [] }]): [string, Options] => [
-    name,
-    type === 'string' ? { type, alias, nargs: 1 } : { type, alias },
-  ]);
-  return Object.fromEntries(options);
-}
-
-interface Adapted extends Pick<CommandLine, 'dashed' | 'serverFlags'> {
-  readonly words: readonly string[];
 }
 
 /**
- * Rewrites the flags for which no setting makes yargs agree with etcdctl, and takes out those of
- * the server. Returns null if the last word is a flag that lacks its value.
- *
- * - `--prefix` becomes `--prefix=true`. Otherwise `get --prefix true` would lose its key.
- * - `--prefix=1` becomes `--prefix=true`. yargs takes every other text for false.
- * - `-wjson` becomes `--write-out=json`.
- * - Unknown flags are rejected here. yargs would take `-1` and `---` for arguments.
+ * Adapts Go's syntax of flags for yargs. If yargs finds that the word is not a flag, as in
+ * `--password -x`, `restore` undoes this.
  */
-function adapt(words: readonly string[], syntax: Syntax): Adapted | null {
-  const adapted: string[] = [];
-  const serverFlags: string[] = [];
-  const rest = [...words];
-  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-    if (word === '--') return { words: [...adapted, word, ...rest], dashed: rest, serverFlags };
-    if (word === '-' || !word.startsWith('-')) {
-      adapted.push(word);
-      continue;
-    }
-    const { name, isBoolean, isForServer, text } = identify(word, syntax);
-    const following = text === undefined && !isBoolean ? rest.shift() : null;
-    if (following === undefined) return null;
-    if (isForServer) serverFlags.push(`${name}=${text ?? following ?? 'true'}`);
-    else if (following !== null) adapted.push(word, following);
-    else adapted.push(`${name}=${isBoolean ? booleanOf(text ?? 'true', name) : text}`);
-  }
-  return { words: adapted, dashed: null, serverFlags };
+function adapt(word: string, syntax: Syntax): string {
+  if (!word.startsWith('-') || word === '-' || word === '--') return word;
+  const isBoolean = isBooleanFlag(word, syntax);
+  // A boolean takes a value only after `=`. Otherwise `get --prefix true` would lose its key.
+  if (isBoolean && !word.includes('=')) return `${word}=${MARK}`;
+  if (isBoolean !== undefined) return word;
+  // The value of a short flag needs no `=`, as in `-wjson`.
+  const short = word.slice(0, 2);
+  if (isBooleanFlag(short, syntax) === false) return `${short}=${MARK}${word.slice(2)}`;
+  // An unknown flag becomes a marked argument.
+  return MARK + word;
 }
 
-interface FlagWord {
-  /** The long form, such as `--write-out`. */
-  readonly name: string;
-  readonly isBoolean: boolean;
-  readonly isForServer: boolean;
-  /** The value in the same word. */
-  readonly text: string | undefined;
+/** Undefined for an unknown flag. Like etcd, the server also accepts `-name` for `--name`. */
+function isBooleanFlag(word: string, { flags, server }: Syntax): boolean | undefined {
+  const name = nameIn(word);
+  const [, own] =
+    Object.entries(flags).find(([long, { alias }]) => name === (word[1] === '-' ? long : alias)) ??
+    [];
+  return server?.isBooleanFlag(name) ?? (own && own.type === 'boolean');
 }
 
-/** Finds the flag for a word that begins with `-`. @throws Failure */
-function identify(word: string, { flags, isServerBoolean }: Syntax): FlagWord {
-  const [, dashes = '', typed = '', text] = /^(--?)([^=]*)(?:=(.*))?$/s.exec(word) ?? [];
-  const isShort = dashes === '-';
-  const [name, flag] =
-    Object.entries(flags).find(([long, { alias }]) =>
-      isShort ? alias !== undefined && typed.startsWith(alias) : typed === long,
-    ) ?? [];
-  const isBoolean = isServerBoolean?.(typed);
-  // The parser of the server also gets the unknown flags, and reports them.
-  if (isServerBoolean !== undefined && (flag === undefined || isBoolean !== undefined)) {
-    return { name: `--${typed}`, isBoolean: isBoolean ?? true, isForServer: true, text };
-  }
-  if (flag === undefined) {
-    const advice = isShort
-      ? '; put a key or value that begins with "-" after "--"'
-      : didYouMean(typed, Object.keys(flags), '--');
-    throw commandError(`unknown flag: ${dashes}${typed}${advice}`);
-  }
-  return {
-    name: `--${name}`,
-    isBoolean: flag.type === 'boolean',
-    isForServer: false,
-    text: isShort && typed.length > 1 ? word.slice(2) : text,
-  };
+function nameIn(word: string): string {
+  return word.replace(/^--?|=.*/gs, '');
+}
+
+function restore(adapted: unknown): string {
+  return String(adapted).replace(new RegExp(`=?${MARK}`, 'u'), '');
+}
+
+function unknownFlag(word: string, { flags, server }: Syntax): ConfigError {
+  const known = [...Object.keys(flags), ...(server?.FLAGS ?? [])];
+  const mayBeArgument = server === undefined && !word.startsWith('--');
+  const advice = mayBeArgument
+    ? '; put a key or value that begins with "-" after "--"'
+    : didYouMean(nameIn(word), known, '--') || '; see --help';
+  return new ConfigError(`unknown flag: ${word.replace(/=.*/s, '')}${advice}`);
 }

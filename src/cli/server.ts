@@ -6,7 +6,7 @@ import { gatherOptions, resolveOptions } from '../config/config.js';
 import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
-import { etcdVariables } from '../config/flags.js';
+import * as serverFlags from '../config/flags.js';
 import { heapLimits } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
@@ -20,6 +20,7 @@ import { checkBeforeStart } from '../server/data-directory.js';
 import type { Server } from '../server/server.js';
 import { hasData } from '../storage/data-directory.js';
 import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
+import { parseCommandLine } from './parse.js';
 import { ignorePipeErrors, note, writeOut } from './stdio.js';
 
 /** Exit codes of `raftkv server`. */
@@ -52,26 +53,27 @@ const UNUSABLE_DATA_CODES = new Set([
  */
 export async function main([, ...args]: readonly string[]): Promise<void> {
   ignorePipeErrors();
-  process.exitCode = await runServer(args);
+  if (args.some((arg) => /^--?version$/.test(arg))) await writeOut([versionText()]);
+  else process.exitCode = await runServer(() => parseServerFlags(args));
+}
+
+/** @throws ConfigError */
+export function parseServerFlags(words: readonly string[]): serverFlags.FlagTexts {
+  const line = parseCommandLine(words, { flags: {}, server: serverFlags });
+  if (line.args.length === 0) return line.serverFlags;
+  throw new ConfigError(
+    `"${line.args[0]}" is not a flag: raftkv server takes only flags, such as --name n1`,
+  );
 }
 
 /** Runs `raftkv server`. Returns the exit code when the server has stopped. */
-export async function runServer(args: readonly string[]): Promise<number> {
-  if (args.some((arg) => /^(--?help|-h)$/.test(arg))) {
-    const { serverHelp } = await import('../config/help.js');
-    await writeOut([serverHelp()]);
-    return OK;
-  }
-  if (args.some((arg) => /^--?version$/.test(arg))) {
-    await writeOut([versionText()]);
-    return OK;
-  }
+export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise<number> {
   // SIGHUP reopens log files. It must not end a member that has none, or has not opened them yet.
   process.on('SIGHUP', () => undefined);
   releaseOutputFilesAtExit();
   tuneMalloc();
   try {
-    const gathered = await gatherOptions(args, process.env);
+    const gathered = await gatherOptions(readFlags(), process.env);
     const discovered = await withDiscovered(gathered, hasData);
     const { config, warnings } = resolveOptions(discovered, process.stderr.isTTY);
     await checkBeforeStart(config);
@@ -83,7 +85,7 @@ export async function runServer(args: readonly string[]): Promise<number> {
       .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
     const { openLogger } = await import('./logging.js');
     const loaded = { config, warnings: [...warnings, ...exposed] };
-    return await serve(loaded, etcdVariables(gathered), openLogger(config));
+    return await serve(loaded, serverFlags.etcdVariables(gathered), openLogger(config));
   } catch (thrown) {
     // After a failed start, writes or lookups may still hang in the thread pool.
     if (!(thrown instanceof ConfigError)) startExitWatchdog();

@@ -2,10 +2,17 @@ import { requireBackupDir } from './backups.js';
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
-import { type GatheredOptions, parseServerFlags, readEnvironment } from './flags.js';
+import { type FlagTexts, type GatheredOptions, readEnvironment } from './flags.js';
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
-import { type NameOf, type OptionKey, optionKeys, options, type OptionValues } from './options.js';
+import {
+  currentName,
+  type NameOf,
+  type OptionKey,
+  optionKeys,
+  options,
+  type OptionValues,
+} from './options.js';
 import { selfManagementWarnings, withReplicaDefaults } from './self-management.js';
 import {
   configWarnings,
@@ -23,14 +30,15 @@ import { urlsOf } from './urls.js';
 /**
  * Merges all sources: flags override environment variables, which override the file.
  *
- * @param args the arguments after `raftkv server`
  * @throws ConfigError when a source cannot be read, or contains an unknown or unsupported option
  */
 export async function gatherOptions(
-  args: readonly string[],
+  texts: FlagTexts,
   variables: NodeJS.ProcessEnv,
 ): Promise<GatheredOptions> {
-  const flags = parseServerFlags(args);
+  const flags = new Map(
+    texts.map(([name, text]) => [currentName(name), { place: `--${name}`, text }]),
+  );
   const environment = readEnvironment(variables);
   const path = (flags.get('config-file') ?? environment.given.get('config-file'))?.text;
   const file = path === undefined ? null : (await import('./file.js')).readConfigFile(path);

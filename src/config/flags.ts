@@ -1,5 +1,4 @@
-import { ConfigError } from './errors.js';
-import { didYouMean, nearest } from './names.js';
+import { nearest } from './names.js';
 import { boolean, type Given } from './option.js';
 import { currentName, environmentName, findOption, optionFlags } from './options.js';
 import { isUnsupportedBoolean } from './unsupported.js';
@@ -13,45 +12,10 @@ export interface GatheredOptions {
 
 /** Flags that select or stand for options. */
 const FLAGS_WITHOUT_OPTION = ['config-file', 'feature-gates'];
-const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
+export const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 
-/**
- * Reads flags as Go's flag package does: `--name n1`, `--name=n1` and `-name n1`.
- *
- * @throws ConfigError
- */
-export function parseServerFlags(argv: readonly string[]): Map<string, Given> {
-  const given = new Map<string, Given>();
-  const rest = [...argv];
-  let stray: string | undefined;
-  for (let word = rest.shift(); word !== undefined; word = rest.shift()) {
-    if (word === '--') throw notFlag(word);
-    if (word === '-' || !word.startsWith('-')) {
-      // Reported last: a wrong flag explains it better.
-      stray ??= word;
-      continue;
-    }
-    const [, name, value] = /^--?([a-zA-Z][^=]*)(?:=([\s\S]*))?$/.exec(word) ?? [];
-    if (name === undefined) throw notFlag(word);
-    const isBoolean = isBooleanFlag(name);
-    if (isBoolean === undefined) {
-      const advice = didYouMean(name, FLAGS, '--') || '; see raftkv server --help';
-      throw new ConfigError(`unknown flag ${word.replace(/=[\s\S]*/, '')}${advice}`);
-    }
-    // A boolean takes a value only after `=`.
-    const text = value ?? (isBoolean ? 'true' : rest.shift());
-    if (text === undefined) throw new ConfigError(`${word} needs a value: write ${word}=VALUE`);
-    given.set(currentName(name), { place: `--${name}`, text });
-  }
-  if (stray !== undefined) throw notFlag(stray);
-  return given;
-}
-
-function notFlag(word: string): ConfigError {
-  return new ConfigError(
-    `"${word}" is not a flag: raftkv server takes only flags, such as --name n1`,
-  );
-}
+/** The flags of a command line, with the names that the user has typed. */
+export type FlagTexts = readonly (readonly [name: string, text: string])[];
 
 /** Undefined when `raftkv server` has no such flag. */
 export function isBooleanFlag(name: string): boolean | undefined {

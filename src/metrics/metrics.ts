@@ -1,4 +1,4 @@
-import { collectDefaultMetrics, Registry } from 'prom-client';
+import type { Registry } from 'prom-client';
 import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
@@ -57,16 +57,24 @@ const LAG_TIMER_MS = 200;
  * alerts for etcd work.
  */
 export function metricsPage(sources: MetricsSources): MetricsPage {
-  const ofProcess = new Registry();
-  collectDefaultMetrics({ register: ofProcess, eventLoopMonitoringPrecision: LAG_TIMER_MS });
+  let registry: Promise<Registry> | undefined;
   return {
-    contentType: ofProcess.contentType,
+    contentType: 'text/plain; version=0.0.4; charset=utf-8',
     async text() {
+      const ofProcess = await (registry ??= collectProcessMetrics());
       const ofMember = await memberMetrics(sources);
       const text = withoutLagTimer(await ofProcess.metrics());
       return ofMember + text + descriptorMetrics(text);
     },
   };
+}
+
+/** Called at the first scrape, because prom-client takes several megabytes of memory. */
+async function collectProcessMetrics(): Promise<Registry> {
+  const { collectDefaultMetrics, Registry } = await import('prom-client');
+  const register = new Registry();
+  collectDefaultMetrics({ register, eventLoopMonitoringPrecision: LAG_TIMER_MS });
+  return register;
 }
 
 /** etcd reports its file descriptors under a second pair of names. */

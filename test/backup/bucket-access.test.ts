@@ -6,14 +6,14 @@ import http, { type IncomingMessage } from 'node:http';
 import type { Socket } from 'node:net';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { Variables } from '../../src/backup/stores/aws.js';
 import { openBackupStore } from '../../src/backup/stores/location.js';
+import { proxyFor } from '../../src/backup/stores/proxy.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
 import { fakeBucket, KEYS, serve, setVariables } from './fake-s3.js';
 
 const HOUR_MS = 3_600_000;
-const list = async () =>
-  (await openBackupStore('s3://b/', null, new AbortController().signal)).list();
+const list = async (location = 's3://b/') =>
+  (await openBackupStore(location, null, new AbortController().signal)).list();
 
 const keysFor = (id: string) => ({
   AccessKeyId: id,
@@ -22,13 +22,18 @@ const keysFor = (id: string) => ({
   Expiration: new Date(Date.now() + HOUR_MS).toISOString(),
 });
 
+const toXml = (fields: Record<string, string | undefined>): string =>
+  Object.entries(fields)
+    .map(([name, text]) => `<${name}>${text}</${name}>`)
+    .join('');
+
 /** The id and the token with which a request was signed. */
 const signerOf = ({ headers }: IncomingMessage): string =>
   `${/Credential=(\w+)/.exec(headers.authorization ?? '')?.[1]} ${String(headers['x-amz-security-token'])}`;
 
 async function tokenFile(t: TestContext, token: string): Promise<string> {
   const path = join(await temporaryDirectory(t), 'token');
-  writeFileSync(path, `${token}\n`);
+  writeFileSync(path, token);
   return path;
 }
 
@@ -40,9 +45,11 @@ test('a web identity gets keys, renews them with its latest token, and outlasts 
     const token = form.get('WebIdentityToken') ?? '';
     const isValid = token !== 'hidden' && form.get('RoleArn') === 'arn:role';
     const { Token, ...keys } = keysFor(token);
-    const fields = isValid ? { ...keys, SessionToken: Token } : { Code: 'Denied', Message: token };
-    const elements = Object.entries(fields).map(([name, text]) => `<${name}>${text}</${name}>`);
-    response.writeHead(isValid ? 200 : 403).end(elements.join(''));
+    const Credentials = toXml({ ...keys, SessionToken: Token });
+    const result = isValid
+      ? { AssumeRoleWithWebIdentityResult: toXml({ Credentials }) }
+      : { Error: toXml({ Code: 'Denied', Message: token }) };
+    response.writeHead(isValid ? 200 : 403).end(toXml({ Response: toXml(result) }));
   });
   const file = await tokenFile(t, 'first');
   const { requests } = await fakeBucket(t, {
@@ -50,14 +57,22 @@ test('a web identity gets keys, renews them with its latest token, and outlasts 
     AWS_ROLE_ARN: 'arn:role',
     AWS_ENDPOINT_URL_STS: sts,
   });
-  for (const next of ['second', 'second', 'hidden', 'hidden']) {
+  const warn = t.mock.method(console, 'warn', () => undefined);
+  for (const [token, hours] of [
+    ['first', 0],
+    ['second', 0.1],
+    ['second', 1],
+    ['hidden', 0.99],
+  ] as const) {
+    writeFileSync(file, token);
+    now += hours * HOUR_MS;
     await list();
-    writeFileSync(file, next);
-    if (requests.length > 1) now += 0.6 * HOUR_MS;
   }
+  assert.match(String(warn.mock.calls[0]?.arguments), /^(?!.*hidden).*refresh failed/);
   const [first, second] = ['first token-of-first', 'second token-of-second'];
   assert.deepEqual(requests.map(signerOf), [first, first, second, second]);
-  await assert.rejects(list(), /no credentials from .* arn:role: status 403 Denied: \.+; check/);
+  process.env = { ...process.env };
+  await assert.rejects(list(), /got no credentials: \.+; check/);
 });
 
 test('a container gets keys with its token', async (t) => {
@@ -84,8 +99,16 @@ test('an instance gets the keys of its role', async (t) => {
   const { requests } = await fakeBucket(t, { AWS_EC2_METADATA_SERVICE_ENDPOINT: service });
   await list();
   assert.deepEqual(requests.map(signerOf), ['vm token-of-vm']);
-  process.env['AWS_EC2_METADATA_DISABLED'] = 'true';
-  await assert.rejects(list(), /needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role/);
+  process.env = { ...process.env, AWS_EC2_METADATA_DISABLED: 'true' };
+  await assert.rejects(list(), /got no credentials/);
+});
+
+test('a profile gives keys and a region', async (t) => {
+  const profile = '[profile p]\nregion=eu-west-1\naws_access_key_id=ann\naws_secret_access_key=x\n';
+  const AWS_CONFIG_FILE = await tokenFile(t, profile);
+  const { requests } = await fakeBucket(t, { AWS_CONFIG_FILE, AWS_PROFILE: 'p' });
+  await list();
+  assert.match(requests[0]?.headers.authorization ?? '', /Credential=ann\/\d+\/eu-west-1\//);
 });
 
 test('the keys of a role do not pass a proxy that the process has set for all requests', async (t) => {
@@ -103,12 +126,14 @@ test('no error shows the id of a key, or a token that is not valid in a header',
   const [url] = await serve(t, (request, response) =>
     request.url === '/keys'
       ? response.end(JSON.stringify(keysFor('hid\nden')))
-      : response.writeHead(403).end('<Code>Denied</Code><Message>No such key: GK31</Message>'),
+      : response
+          .writeHead(403)
+          .end(toXml({ Error: toXml({ Code: 'Denied', Message: 'No such key: GK31' }) })),
   );
-  setVariables(t, { ...KEYS, AWS_ACCESS_KEY_ID: 'GK31', AWS_ENDPOINT_URL_S3: url });
+  setVariables(t, { ...KEYS, AWS_ENDPOINT_URL_S3: url });
   await assert.rejects(list(), /403 Denied: No such key: \.+; check/);
   process.env = { AWS_CONTAINER_CREDENTIALS_FULL_URI: `${url}/keys`, AWS_ENDPOINT_URL_S3: url };
-  await assert.rejects(list(), /: the response has no valid AccessKeyId; check/);
+  await assert.rejects(list(), /^(?!.*hid).*Invalid character in header/s);
 });
 
 test('a proxy forwards requests in clear', async (t) => {
@@ -125,21 +150,41 @@ test('a proxy forwards requests in clear', async (t) => {
 test('a proxy gets only TLS for an https URL, and no error shows its password', async (t) => {
   const [url, proxy] = await serve(t, () => assert.fail());
   setVariables(t, { ...KEYS, HTTPS_PROXY: url.replace('//', '//ann:hidden@') });
-  const listing = list();
+  const listing = list('s3://bucket/');
   const [request, tunnel] = (await once(proxy, 'connect')) as [IncomingMessage, Socket];
-  assert.equal(request.url, 'b.s3.us-east-1.amazonaws.com:443');
+  assert.equal(request.url, 'bucket.s3.us-east-1.amazonaws.com:443');
   tunnel.write('HTTP/1.1 200 OK\r\n\r\n');
   const [hello] = (await once(tunnel, 'data')) as [Buffer];
-  assert.ok(hello[0] === 0x16 && hello.includes('b.s3.us-east-1.amazonaws.com'));
+  assert.ok(hello[0] === 0x16 && hello.includes('bucket.s3.us-east-1.amazonaws.com'));
   proxy.on('connect', (_request, socket) => socket.end('HTTP/1.1 407 No\r\n\r\n'));
   tunnel.destroy();
   await assert.rejects(listing, /^(?!.*hidden).* through http.*refused the connection with 407/);
 });
 
-test('NO_PROXY names domains, ports and ranges of addresses', () => {
+test('the variables of AWS select the address, and errors do not show them', async (t) => {
+  const { url, requests } = await fakeBucket(t);
+  const listWith = (more: NodeJS.ProcessEnv) => {
+    process.env = { ...KEYS, HTTP_PROXY: url, AWS_REGION: '', ...more };
+    return list('s3://bucket/');
+  };
+  const AWS_ENDPOINT_URL = 'http://oss.invalid:8443';
+  const AWS_ACCESS_KEY_ID = 'GK31\n';
+  await listWith({ AWS_ENDPOINT_URL, AWS_ACCESS_KEY_ID, AWS_S3_ADDRESSING_STYLE: 'virtual' });
+  assert.match(requests[0]?.url ?? '', /^http:\/\/bucket\.oss\.invalid:8443\/\?/);
+  for (const mistake of [
+    { AWS_S3_ADDRESSING_STYLE: 'hidden' },
+    { AWS_ACCESS_KEY_ID: '' },
+    { AWS_ENDPOINT_URL: 'https://user:hidden@host' },
+  ]) {
+    const expected = { code: 'CONFIG_INVALID', message: /^(?!.*hidden).*AWS_/s };
+    await assert.rejects(listWith(mistake), expected);
+  }
+});
+
+test('NO_PROXY names domains, ports and ranges of addresses', (t) => {
   const NO_PROXY = 'example.com, .internal,minio:9000,10.0.0.0/8,fd00::1';
-  const variables = new Variables({ https_proxy: 'proxy:3128', NO_PROXY });
-  const isProxied = (host: string) => variables.proxyFor(new URL(`https://${host}`)) !== undefined;
+  setVariables(t, { https_proxy: 'proxy:3128', NO_PROXY });
+  const isProxied = (host: string) => proxyFor(new URL(`https://${host}`)) !== undefined;
   const direct = 'example.com s3.example.com a.internal minio:9000 10.1.2.3 [fd00::1] localhost';
   const proxied = 'badexample.com minio 11.0.0.1 [fd00::2]';
   assert.deepEqual(`${direct} ${proxied}`.split(' ').filter(isProxied), proxied.split(' '));

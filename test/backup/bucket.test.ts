@@ -1,34 +1,28 @@
 // Faults that a real store does not have on request. test/deployments/s3.ts uses a real one.
 import assert from 'node:assert/strict';
-import { once } from 'node:events';
-import { createServer } from 'node:http';
-import type { AddressInfo } from 'node:net';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
 import { BackupBucket } from '../../src/backup/stores/bucket.js';
 import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
-
-const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden' };
+import { KEYS, serve, setVariables } from './fake-s3.js';
 
 /** A store that gives these responses in order, and then none. */
 async function scripted(t: TestContext, ...responses: [status: number, body: string][]) {
   const requests: string[] = [];
-  const server = createServer((request, response) => {
-    request.resume().on('end', () => {
-      requests.push(`${request.method} ${request.url}`);
-      const [status, body] = responses.shift() ?? [];
-      if (status !== undefined) response.writeHead(status).end(body);
-      else if (request.method === 'DELETE') response.end();
-    });
-  }).listen(0, '127.0.0.1');
-  t.after(() => server.close().closeAllConnections());
-  await once(server, 'listening');
-  const AWS_ENDPOINT_URL = `http://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  const variables = { ...KEYS, AWS_ENDPOINT_URL, AWS_SESSION_TOKEN: 'hidden' };
+  const [AWS_ENDPOINT_URL] = await serve(t, (request, response) => {
+    requests.push(`${request.method} ${request.url}`);
+    const [status, body] = responses.shift() ?? [];
+    if (status !== undefined) response.writeHead(status).end(body);
+    else if (request.method === 'DELETE') response.end();
+  });
+  setVariables(t, { ...KEYS, AWS_ENDPOINT_URL, AWS_SESSION_TOKEN: 'hidden' });
   const stopping = new AbortController();
-  return { bucket: new BackupBucket('b', 'p/', variables, stopping.signal), requests, stopping };
+  return { bucket: new BackupBucket('b', 'p/', stopping.signal), requests, stopping };
 }
+
+const BEGUN =
+  '<InitiateMultipartUploadResult><UploadId>u</UploadId></InitiateMultipartUploadResult>';
 
 const page = (key: string, rest = '') =>
   `<ListBucketResult xmlns="x">${rest}<Contents><Key>p/${key}</Key></Contents></ListBucketResult>`;
@@ -45,7 +39,7 @@ test('a listing reads all pages, and repeats a request after a status 5xx', asyn
     (await bucket.list()).map(({ name }) => name),
     ['a&b.db', 'c.db'],
   );
-  assert.match(requests[2] ?? '', /&continuation-token=a%2Bb$/);
+  assert.match(requests[2] ?? '', /[?&]continuation-token=a%2Bb(&|$)/);
 });
 
 test('a listing fails if the store repeats a page', async (t) => {
@@ -58,7 +52,7 @@ test('a listing fails if the store repeats a page', async (t) => {
 test('a listing fails if it does not end', async (t) => {
   const pages = Array.from({ length: 40 }, (_, place): [number, string] => {
     const more = `<IsTruncated>true</IsTruncated><NextContinuationToken>${place}</NextContinuationToken>`;
-    return [200, page('a.db', more + ' '.repeat(2 << 20))];
+    return [200, page('a.db', `${more}<Name>${'b'.repeat(2 << 20)}</Name>`)];
   });
   const { bucket } = await scripted(t, ...pages, [200, page('b.db')]);
   await assert.rejects(bucket.list(), /the listing has not ended after 32 files/);
@@ -71,7 +65,7 @@ test('an error has the explanation of the store, without secrets', async (t) => 
 });
 
 test('a slow upload goes on reading the backup, so that the member does not end it', async (t) => {
-  const { bucket, requests, stopping } = await scripted(t, [200, '<UploadId>u</UploadId>']);
+  const { bucket, requests, stopping } = await scripted(t, [200, BEGUN]);
   t.mock.timers.enable({ apis: ['setInterval'] });
   let reads = 0;
   async function* endless(): AsyncIterable<Buffer> {
@@ -94,11 +88,14 @@ test('no other answer counts as an empty bucket, and no error shows a secret', a
   const { bucket } = await scripted(
     t,
     [200, '<html>Welcome</html>'],
+    [200, ''],
+    [200, '<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>'],
     [404, '<Error><Code>NoSuchBucket</Code></Error>'],
     [301, ''],
     [403, '<Error><Code>InvalidToken</Code><Token-0>hidden</Token-0></Error>'],
   );
-  for (const expected of [/is this an S3 server/, /NoSuchBucket/, /301/, /^(?!.*hidden).*403/]) {
+  const noListing = Array<RegExp>(3).fill(/is this an S3 server/);
+  for (const expected of [...noListing, /NoSuchBucket/, /301/, /^(?!.*hidden).*403/]) {
     await assert.rejects(bucket.list(), { code: 'STORAGE_BUCKET', message: expected });
   }
 });
@@ -106,10 +103,10 @@ test('no other answer counts as an empty bucket, and no error shows a secret', a
 test('an upload that fails with the status 200 is discarded', async (t) => {
   const { bucket, requests } = await scripted(
     t,
-    [200, '<UploadId>u</UploadId>'],
+    [200, BEGUN],
     [200, ''],
     [200, ''],
-    [200, '<Error><Code>InternalError</Code></Error>'],
+    ...Array<[number, string]>(3).fill([200, '<Error><Code>InternalError</Code></Error>']),
     [204, ''],
   );
   const chunks = Readable.from([Buffer.alloc(9 << 20)]);
@@ -117,7 +114,7 @@ test('an upload that fails with the status 200 is discarded', async (t) => {
     bucket.write('f', chunks, 0, () => assert.fail()),
     /InternalError/,
   );
-  assert.deepEqual(requests.slice(-2), ['POST /b/p/f?uploadId=u', 'DELETE /b/p/f?uploadId=u']);
+  assert.match(requests.at(-1) ?? '', /^DELETE \/b\/p\/f\?.*uploadId=u/);
 });
 
 test('a stop does not wait for a store that is silent', async (t) => {
@@ -126,23 +123,4 @@ test('a stop does not wait for a store that is silent', async (t) => {
   await until('the request arrives', () => requests.length > 0);
   stopping.abort();
   await assert.rejects(listing, { name: 'AbortError' });
-});
-
-test('the variables of AWS select the address, and errors do not show them', () => {
-  const urlOf = (bucket: string, more = {}) =>
-    new BackupBucket(bucket, '', { ...KEYS, ...more }, AbortSignal.abort()).url.href;
-  assert.equal(urlOf('b', { AWS_REGION: 'eu-west-1' }), 'https://b.s3.eu-west-1.amazonaws.com/');
-  assert.equal(urlOf('a.b'), 'https://s3.us-east-1.amazonaws.com/a.b/');
-  const AWS_ENDPOINT_URL = 'https://oss.example.com:8443';
-  assert.equal(urlOf('b', { AWS_ENDPOINT_URL }), 'https://oss.example.com:8443/b/');
-  const virtual = { AWS_ENDPOINT_URL, AWS_S3_ADDRESSING_STYLE: 'virtual' };
-  assert.equal(urlOf('b', virtual), 'https://b.oss.example.com:8443/');
-  for (const mistake of [
-    { ...virtual, AWS_ENDPOINT_URL: 'https://10.0.0.7' },
-    { AWS_ACCESS_KEY_ID: '' },
-    { AWS_SESSION_TOKEN: 'hidden\nline' },
-    { AWS_ENDPOINT_URL: 'https://user:hidden@host' },
-  ]) {
-    assert.throws(() => urlOf('b', mistake), /^(?!.*hidden).*AWS_/s);
-  }
 });

@@ -17,15 +17,17 @@ export async function serve(t: TestContext, handle: Handler): Promise<[string, S
   return [`http://127.0.0.1:${(server.address() as AddressInfo).port}`, server];
 }
 
-/** Replaces all variables of AWS and of proxies until the end of the test. */
+const WITHOUT_PROFILES = { AWS_CONFIG_FILE: 'missing', AWS_SHARED_CREDENTIALS_FILE: 'missing' };
+
+/** Replaces all variables of AWS and of proxies, and so the client, until the end of the test. */
 export function setVariables(t: TestContext, variables: NodeJS.ProcessEnv): void {
   const { env } = process;
   const others = Object.entries(env).filter(([name]) => !/^AWS_|_PROXY$/i.test(name));
-  process.env = { ...Object.fromEntries(others), ...variables };
+  process.env = { ...Object.fromEntries(others), ...WITHOUT_PROFILES, ...variables };
   t.after(() => (process.env = env));
 }
 
-export const KEYS = { AWS_ACCESS_KEY_ID: 'id', AWS_SECRET_ACCESS_KEY: 'hidden' };
+export const KEYS = { AWS_ACCESS_KEY_ID: 'GK31', AWS_SECRET_ACCESS_KEY: 'hidden' };
 
 /** The bucket `s3://b/` for small objects. Like one with Object Lock, it requires checksums. */
 export async function fakeBucket(t: TestContext, variables: NodeJS.ProcessEnv = KEYS) {

@@ -9,6 +9,7 @@ import { commands } from '../../src/cli/commands/index.js';
 import { ExitCode } from '../../src/cli/failure.js';
 import { acceptedFlags } from '../../src/cli/globals.js';
 import { commandHelp } from '../../src/cli/help.js';
+import { optionFlags } from '../../src/config/options.js';
 import { command } from './in-process.js';
 
 const root = fileURLToPath(new URL('../..', import.meta.url));
@@ -53,7 +54,9 @@ test('prints help for all commands, a group and a command', async () => {
   const get = await help('get', '--help');
   assert.match(get, /^raftkv get <key> \[range_end\]\n[^]*--prefix [^]*^Examples:\n/m);
   assert.equal(await help('help', 'get'), get);
-  assert.match(await help('server', '--help'), /--initial-cluster /);
+  assert.match(all, /^Back up and restore:\n {2}raftkv snapshot save /m);
+  const server = await help('server', '-help');
+  for (const flag of optionFlags) assert.ok(server.includes(`--${flag} `), flag);
 });
 
 test('the name of a group lists its commands', async () => {

@@ -5,7 +5,7 @@ import { defineCommand } from '../../src/cli/command.js';
 import { duration, integer, parsed, toggle, value } from '../../src/cli/flags.js';
 import { readGlobals } from '../../src/cli/globals.js';
 import { parseCommandLine, type Syntax } from '../../src/cli/parse.js';
-import { isBooleanFlag } from '../../src/config/flags.js';
+import * as server from '../../src/config/flags.js';
 
 const flags = {
   prefix: { ...toggle(''), alias: 'p' },
@@ -52,7 +52,20 @@ test('the password loses a final newline, as the file of root does', async () =>
 });
 
 test('arguments and values keep their text', () => {
-  for (const word of ['007', '1e3', '0x10', '1.50', 'true', '"a"', "'a'", 'a=b', 'help', '-', '']) {
+  for (const word of [
+    '007',
+    '1e3',
+    '0x10',
+    '1.50',
+    'true',
+    '"a"',
+    "'a'",
+    'a=b',
+    '_',
+    '𐀀',
+    '-',
+    '',
+  ]) {
     assert.deepEqual(parse(`--prefix ${word} ${word} -- ${word}`).args, [word, word, word]);
     for (const flag of ['--out ', '--out=', '-o ', '-o=']) {
       assert.deepEqual(parse(flag + word).given, { out: word });
@@ -71,8 +84,8 @@ test('reads the forms of flags that etcdctl reads', () => {
   for (const [line, given] of Object.entries({
     '-ojson': { out: 'json' },
     '-o a --out b -oc': { out: 'c' },
-    '--prefix=1': { prefix: 'true' },
-    '-p --prefix=F': { prefix: 'false' },
+    '--prefix=1': { prefix: '1' },
+    '-p --prefix=F': { prefix: 'F' },
     '--no-password': { 'no-password': 'true' },
   })) {
     assert.deepEqual(parse(line).given, given, line);
@@ -99,11 +112,11 @@ test('leaves the words of another program as they are', () => {
 });
 
 test("flags of the server keep Go's syntax among the flags of a command", () => {
-  const line = '-name n1 -o json --auto-tls file --unknown';
-  assert.deepEqual(parse(line, { isServerBoolean: isBooleanFlag }), {
+  const line = '-name n1 -o json --auto-tls file';
+  assert.deepEqual(parse(line, { server }), {
     given: { out: 'json' },
     args: ['file'],
     dashed: null,
-    serverFlags: ['--name=n1', '--auto-tls=true', '--unknown=true'],
+    serverFlags: Object.entries({ name: 'n1', 'auto-tls': 'true' }),
   });
 });

@@ -96,7 +96,7 @@ test(
   'ends with code 2 when the configuration is invalid, and with code 1 when a port is in use',
   { skip },
   async () => {
-    await assertRejects(['--nmae=x'], 2, /^raftkv: unknown flag --nmae; did you mean --name\?$/);
+    await assertRejects(['--nmae=x'], 2, /^raftkv: unknown flag: --nmae; did you mean --name\?$/);
     const holder = createServer().listen(client, '127.0.0.1');
     await new Promise((resolve) => holder.once('listening', resolve));
     await assertRejects(

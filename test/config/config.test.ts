@@ -265,8 +265,8 @@ test('rejects each invalid file with its line', async () => {
 
 test('rejects each invalid configuration with one line that says what to do', async () => {
   for (const [line, expected] of [
-    ['--nmae x', /^unknown flag --nmae; did you mean --name\?$/],
-    ['--name', /--name needs a value/],
+    ['--nmae x', /^unknown flag: --nmae; did you mean --name\?$/],
+    ['--name', /flag needs an argument: --name/],
     ['--pre-vote false', /"false" is not a flag/],
     ['--cert-file /x', /^--cert-file needs --key-file$/],
     ['--peer-key-file /x', /^--peer-key-file needs --peer-cert-file$/],

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { discoverEndpoints } from '../../src/cli/discovery.js';
+import { parseServerFlags } from '../../src/cli/server.js';
 import { gatherOptions, resolveOptions } from '../../src/config/config.js';
 import { withDiscovered } from '../../src/config/discovery-srv.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
@@ -28,7 +29,7 @@ function resolverOf(
 }
 
 async function discovered(args: readonly string[], resolver: Resolver, hasData = false) {
-  const gathered = await gatherOptions(['--discovery-srv=e.test', ...args], {});
+  const gathered = await gatherOptions(parseServerFlags(['--discovery-srv=e.test', ...args]), {});
   const { given, warnings } = await withDiscovered(gathered, async () => hasData, resolver);
   return { ...resolveOptions({ given, warnings }, false), given };
 }

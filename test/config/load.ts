@@ -1,3 +1,4 @@
+import { parseServerFlags } from '../../src/cli/server.js';
 import { gatherOptions, resolveOptions } from '../../src/config/config.js';
 import type { LoadedConfig } from '../../src/config/server-config.js';
 
@@ -7,6 +8,6 @@ export async function loadConfig(sources: {
   readonly environment: NodeJS.ProcessEnv;
   readonly stderrIsTerminal: boolean;
 }): Promise<LoadedConfig> {
-  const gathered = await gatherOptions(sources.args, sources.environment);
+  const gathered = await gatherOptions(parseServerFlags(sources.args), sources.environment);
   return resolveOptions(gathered, sources.stderrIsTerminal);
 }

@@ -1,6 +1,6 @@
 // The generated parts of the folder `config`.
-import { inGroups } from '../../src/config/help.js';
-import { environmentName, optionKeys, options } from '../../src/config/options.js';
+import type { Option } from '../../src/config/option.js';
+import { environmentName, groups, optionKeys, options } from '../../src/config/options.js';
 import { IGNORED, REJECTED } from '../../src/config/unsupported.js';
 
 /** The table of all options in config/README.md. */
@@ -27,14 +27,12 @@ export function exampleFile(): string {
     '#',
     `# Flags (--name) override environment variables (${environmentName('name')}), ` +
       'which override this file. The file can also be JSON.',
-    ...inGroups(
-      (group) => ['', `# ---- ${group} ----`],
-      ({ flag, defaultText, help }) => [
-        '',
-        `# ${help}`,
-        `# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
-      ],
-    ),
+    ...Object.entries(groups).flatMap(([group, members]) => [
+      `\n# ---- ${group} ----`,
+      ...Object.values<Option<unknown>>(members).map(({ flag, defaultText, help }) =>
+        `\n# ${help}\n# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
+      ),
+    ]),
     '',
   ].join('\n');
 }

@@ -4,8 +4,7 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { serverHelp } from '../../src/config/help.js';
-import { optionKeys, options } from '../../src/config/options.js';
+import { optionKeys } from '../../src/config/options.js';
 import { requireBootstrap, type ServerConfig } from '../../src/config/server-config.js';
 import { loadConfig } from './load.js';
 import { exampleFile, optionReference, unsupportedReference } from './pages.js';
@@ -77,11 +76,4 @@ test('the three files of config/ describe the same cluster of three', async () =
     members.map(({ listenClientUrls }) => listenClientUrls[0]?.port),
     [2379, 22379, 32379],
   );
-});
-
-test('the help names every flag', () => {
-  const help = serverHelp();
-  for (const key of optionKeys) {
-    assert.ok(help.includes(`--${options[key].flag} `), options[key].flag);
-  }
 });

@@ -46,7 +46,7 @@ const SUITES: Readonly<Record<string, Suite>> = {
       (fails(['docker', 'info']) && 'no Docker engine answers'),
     wrapper: [],
   },
-  s3: { obstacle: () => missing('rclone'), wrapper: [] },
+  s3: { obstacle: () => missing('minio'), wrapper: [] },
   templates: { obstacle: () => missing('helm'), wrapper: [] },
   chart: IN_KUBERNETES,
   upgrades: IN_KUBERNETES,

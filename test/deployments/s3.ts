@@ -1,12 +1,13 @@
-// Scheduled backups and --restore-from with a real S3 server, which checks each signature.
+// Scheduled backups and --restore-from with MinIO, which checks each signature.
 import assert from 'node:assert/strict';
 import { type ChildProcess, spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
 import { once } from 'node:events';
-import { mkdirSync, mkdtempSync, readdirSync, rmSync, statSync, truncateSync } from 'node:fs';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, before, test } from 'node:test';
+import { createS3Client } from '../../src/backup/stores/s3-client.js';
 import { Cluster, type MemberProcess, TEST_TIMEOUT_MS } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { loseVolume, type Replica, scenario, type Three } from '../cluster/replicas.js';
@@ -31,11 +32,16 @@ process.env['AWS_ENDPOINT_URL'] = `http://${address}`;
 process.env['AWS_ACCESS_KEY_ID'] = 'raftkv';
 process.env['AWS_SECRET_ACCESS_KEY'] = SECRET;
 for (const name of ['AWS_ENDPOINT_URL_S3', 'AWS_SESSION_TOKEN']) delete process.env[name];
+const s3 = createS3Client();
+const Bucket = 'bucket';
 
 async function startStore(secret = SECRET): Promise<void> {
-  const flags = [`--addr=${address}`, `--auth-key=raftkv,${secret}`];
-  server = spawn('rclone', ['serve', 's3', root, ...flags], { stdio: 'ignore' });
-  await eventually(() => fetch(`http://${address}`));
+  const own = { MINIO_ROOT_USER: 'raftkv', MINIO_ROOT_PASSWORD: secret, MINIO_UPDATE: 'off' };
+  const env = { ...process.env, ...own, MINIO_BROWSER: 'off' };
+  server = spawn('minio', ['server', root, `--address=${address}`], { stdio: 'ignore', env });
+  await eventually(async () =>
+    assert.ok((await fetch(`http://${address}/minio/health/cluster`)).ok),
+  );
 }
 
 async function stopStore(): Promise<void> {
@@ -44,8 +50,14 @@ async function stopStore(): Promise<void> {
 }
 
 before(async () => {
-  mkdirSync(join(root, 'bucket'));
   await startStore();
+  // Such a bucket rejects an upload without a checksum.
+  await s3.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
+  const Rule = { DefaultRetention: { Mode: 'GOVERNANCE', Days: 1 } } as const;
+  await s3.putObjectLockConfiguration({
+    Bucket,
+    ObjectLockConfiguration: { ObjectLockEnabled: 'Enabled', Rule },
+  });
 });
 
 after(async () => {
@@ -59,12 +71,10 @@ function flagsOf(prefix: string): string[] {
   return [`--backup-dir=${url}`, ...schedule];
 }
 
-/** The server keeps each object in a file. */
-function backupsIn(prefix: string): string[] {
-  const folder = join(root, 'bucket', prefix);
-  return readdirSync(folder)
-    .filter((name) => name.endsWith('.db'))
-    .map((name) => join(folder, name));
+/** The size of each backup, by its key. */
+async function backupsIn(prefix: string): Promise<Map<string, number>> {
+  const { Contents = [] } = await s3.listObjectsV2({ Bucket, Prefix: `${prefix}/` });
+  return new Map(Contents.map(({ Key = '', Size = 0 }) => [Key, Size]));
 }
 
 function untilWaitsFor(replica: Replica, reason: RegExp): Promise<void> {
@@ -96,8 +106,10 @@ scenario(
     await stopStore();
     const seen = await put(others[0], 'lost');
     await Promise.all(others.map(loseVolume));
-    const earlier = backupsIn(PREFIX);
-    assert.ok(earlier.some((path) => statSync(path).size > 20 * MIB));
+    await startStore();
+    const earlier = await backupsIn(PREFIX);
+    assert.ok([...earlier.values()].some((size) => size > 20 * MIB));
+    await stopStore();
 
     // Neither a store that is down nor one that refuses the keys counts as empty.
     for (const replica of all) replicas.start(replica);
@@ -113,7 +125,8 @@ scenario(
     assert.equal(logged(all, RESTORED).length, 1);
     const prunings = logged(all, 'removed old backups').length;
     await first.until('prunes', () => logged(all, 'removed old backups').length > prunings);
-    for (const path of earlier) assert.ok(backupsIn(PREFIX).includes(path), path);
+    const later = await backupsIn(PREFIX);
+    for (const key of earlier.keys()) assert.ok(later.has(key), key);
     assert.ok(!replicas.log.includes(SECRET));
   },
 );
@@ -136,11 +149,9 @@ test('a fixed cluster returns twice, and skips damage', { timeout: TEST_TIMEOUT_
   let seen = await put(first, 'damaged');
   await untilBackedUp(members, seen);
   await destroyDisks();
-  await stopStore();
-  for (const path of backupsIn('fixed')) {
-    if (path.endsWith(`-r${seen}.db`)) truncateSync(path, 9999);
+  for (const Key of (await backupsIn('fixed')).keys()) {
+    if (Key.endsWith(`-r${seen}.db`)) await s3.putObject({ Bucket, Key, Body: randomBytes(9999) });
   }
-  await startStore();
 
   // The same backup both times, and no revision repeats.
   for (let round = 0; round < 2; round++) {

@@ -1,5 +1,5 @@
 import { closeSync, fstatSync, openSync, readSync, statSync } from 'node:fs';
-import { crc32c } from '../../storage/crc32c.js';
+import crc32c from 'crc-32/crc32c.js';
 import { SnapshotStreamError } from '../../storage/errors.js';
 
 /*
@@ -140,12 +140,12 @@ export class BboltFile {
     const visited = this.#noneVisited();
     let crc = 0;
     for (const [name, root] of this.#buckets(visited)) {
-      crc = crc32c(name, 0, name.length, crc);
+      crc = crc32c.buf(name, crc);
       for (const pairs of this.#pairsBelow(root, visited)) {
-        for (const pair of pairs) for (const part of pair) crc = crc32c(part, 0, part.length, crc);
+        for (const pair of pairs) for (const part of pair) crc = crc32c.buf(part, crc);
       }
     }
-    return crc;
+    return crc >>> 0;
   }
 
   #noneVisited(): Visited {

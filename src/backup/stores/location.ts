@@ -32,7 +32,7 @@ export async function openBackupStore(
   const url = parseS3Url(location);
   if (url === null) return backupsIn(new BackupFolder(location), keys);
   const { BackupBucket } = await import('./bucket.js');
-  return backupsIn(new BackupBucket(url.bucket, url.key, process.env, signal), keys);
+  return backupsIn(new BackupBucket(url.bucket, url.key, signal), keys);
 }
 
 /**

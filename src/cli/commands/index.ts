@@ -18,10 +18,17 @@ import { watch } from './watch.js';
 
 const server = defineCommand({
   usage: 'server',
-  description: 'Runs a member of a cluster',
-  examples: ['raftkv server --config-file config/n1.yaml'],
+  description:
+    'Runs a member of a cluster. Without flags, it starts a single-member cluster on ' +
+    'localhost:2379. Every flag can also be an environment variable (RAFTKV_NAME for --name) or ' +
+    'a key in the YAML or JSON file of --config-file. Flags override variables, which override ' +
+    'the file.',
+  examples: [
+    'raftkv server --config-file config/n1.yaml',
+    'raftkv server --join raftkv-peers:2380 --peer-secret-file /run/secret',
+  ],
   hasServerFlags: true,
-  run: async ({ serverFlags }) => (await import('../server.js')).runServer(serverFlags),
+  run: async ({ serverFlags }) => (await import('../server.js')).runServer(() => serverFlags),
 });
 
 const version = defineCommand({
@@ -33,24 +40,15 @@ const version = defineCommand({
   },
 });
 
-/** All commands, in the order of the help. */
-export const commands: readonly Command[] = [
-  server,
-  dev,
-  ...keyCommands,
-  txn,
-  watch,
-  ...leaseCommands,
-  lock,
-  elect,
-  holder,
-  status,
-  repair,
-  ...accessCommands,
-  replaceMember,
-  ...clusterCommands,
-  ...snapshotCommands,
-  ...certsCommands,
-  ...configCommands,
-  version,
-];
+/** The commands by task, in the order of the help. */
+export const commandsByTask: Readonly<Record<string, readonly Command[]>> = {
+  'Run members': [server, dev, ...configCommands, version],
+  'Read and write keys': [...keyCommands, txn, watch],
+  'Use leases, locks and elections': [...leaseCommands, lock, elect, holder],
+  'Operate a cluster': [status, repair, replaceMember, ...clusterCommands],
+  'Back up and restore': snapshotCommands,
+  'Manage users and roles': accessCommands,
+  'Manage certificates': certsCommands,
+};
+
+export const commands: readonly Command[] = Object.values(commandsByTask).flat();

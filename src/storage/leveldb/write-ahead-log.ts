@@ -1,4 +1,4 @@
-import { crc32c } from '../crc32c.js';
+import crc32c from 'crc-32/crc32c.js';
 import type { UnreadableEnd } from '../disk.js';
 
 /*
@@ -55,7 +55,8 @@ export function readBatches(content: Buffer): IntactBatches {
     end = at + HEADER_BYTES + content.readUInt16LE(at + LENGTH_AT);
     if (end > content.length) break;
     const isTooLong = end - at > BLOCK_BYTES;
-    if (isTooLong || content.readUInt32LE(at) !== masked(crc32c(content, at + TYPE_AT, end))) {
+    const record = content.subarray(at + TYPE_AT, end);
+    if (isTooLong || content.readUInt32LE(at) !== masked(crc32c.buf(record))) {
       return { batches, intactBytes, isDamaged: true };
     }
     records.push(content.subarray(at + HEADER_BYTES, end));

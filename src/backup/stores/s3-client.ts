@@ -1,0 +1,207 @@
+import { createHash } from 'node:crypto';
+import { createRequire } from 'node:module';
+import { stringify } from 'node:querystring';
+import { Readable } from 'node:stream';
+import { text } from 'node:stream/consumers';
+import { setImmediate as nextTurn } from 'node:timers/promises';
+import type * as Sdk from '@aws-sdk/client-s3';
+import { ConfigError } from '../../config/errors.js';
+import { asError } from '../../lib/errors.js';
+import { sendRequest } from '../../lib/http.js';
+import { proxyFor, readVariable } from './proxy.js';
+
+/** A request fails when the store is silent for this time. */
+const SILENCE_MS = 20_000;
+/** The same for a request with a body, of which buffers on the way can hide megabytes. */
+const UPLOAD_SILENCE_MS = 120_000;
+/** A body is hashed and sent in slices of this size. */
+const SLICE_BYTES = 256 * 1024;
+/** The limit for a response that is not a backup. A page of a listing has about a tenth of it. */
+const MAX_TEXT_BYTES = 4 * 1024 * 1024;
+
+/** The parts of a request of the SDK that this module uses. */
+interface SdkRequest {
+  readonly method: string;
+  readonly protocol: string;
+  readonly hostname: string;
+  readonly port?: number;
+  readonly path: string;
+  readonly query: Record<string, string>;
+  readonly headers: Record<string, string>;
+  readonly body?: Buffer | string;
+}
+
+/**
+ * Creates a client of the AWS SDK from the environment. The SDK finds the credentials unless the
+ * variables contain keys. No error shows the value of a variable.
+ *
+ * @throws ConfigError
+ */
+export function createS3Client(): Sdk.S3 {
+  const endpoint = readVariable('AWS_ENDPOINT_URL_S3', 'AWS_ENDPOINT_URL');
+  if (endpoint && !(/^https?:\/\/[^@?#]+$/.test(endpoint) && URL.canParse(endpoint))) {
+    throw new ConfigError(
+      'AWS_ENDPOINT_URL: expected a URL such as https://HOST:PORT, without a user or a query',
+    );
+  }
+  const style = readVariable('AWS_S3_ADDRESSING_STYLE') ?? (endpoint ? 'path' : 'virtual');
+  if (style !== 'path' && style !== 'virtual') {
+    throw new ConfigError('AWS_S3_ADDRESSING_STYLE: expected path or virtual');
+  }
+  const defaultRegion = readVariable('AWS_PROFILE') ? undefined : 'us-east-1';
+  const region = readVariable('AWS_REGION', 'AWS_DEFAULT_REGION') ?? defaultRegion;
+  const credentials = readKeys();
+  const client = new (loadSdk().S3)({
+    ...(endpoint && { endpoint }),
+    ...(region && { region }),
+    ...(credentials && { credentials }),
+    forcePathStyle: style === 'path',
+    // BackupBucket repeats requests, because the SDK does not repeat a download that breaks off.
+    maxAttempts: 1,
+    // Many stores other than Amazon's support neither the newer checksums nor this header.
+    requestChecksumCalculation: 'WHEN_REQUIRED',
+    responseChecksumValidation: 'WHEN_REQUIRED',
+    expectContinueHeader: false,
+    requestHandler: { handle },
+  });
+  client.middlewareStack.add(
+    (next) => async (call) => {
+      const request = call.request as SdkRequest;
+      await addChecksums(request);
+      return next(call).catch((thrown: unknown) => {
+        throw new RequestError(request, thrown);
+      });
+    },
+    { step: 'build' },
+  );
+  return client;
+}
+
+/** The SDK is an optional peer dependency, which bundlers must not try to resolve. */
+function loadSdk(): typeof Sdk {
+  // On Node.js 20, the SDK would write a notice about its future releases into the log.
+  process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
+  try {
+    return createRequire(import.meta.url)('@aws-sdk/client-s3') as typeof Sdk;
+  } catch (thrown) {
+    const [reason] = asError(thrown).message.split('\n');
+    throw new ConfigError(
+      `a bucket needs the AWS SDK: ${reason}; run \`npm install @aws-sdk/client-s3\``,
+    );
+  }
+}
+
+/** The SDK would keep the newline at the end of a secret, and ignore half a pair of keys. */
+function readKeys() {
+  const accessKeyId = readVariable('AWS_ACCESS_KEY_ID');
+  const secretAccessKey = readVariable('AWS_SECRET_ACCESS_KEY');
+  const sessionToken = readVariable('AWS_SESSION_TOKEN');
+  if (!accessKeyId && !secretAccessKey) return undefined;
+  if (accessKeyId && secretAccessKey) {
+    return { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
+  }
+  throw new ConfigError(
+    'a bucket needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role',
+  );
+}
+
+/** A request to the store has failed. Other errors of the SDK concern the credentials. */
+export class RequestError extends Error {
+  /** Undefined if there was no response. */
+  readonly status: number | undefined;
+
+  constructor(request: SdkRequest, thrown: unknown) {
+    const url = toUrl(request);
+    const proxy = proxyFor(url);
+    const way = proxy ? `${url.origin} through ${proxy.origin}` : url.origin;
+    const error: Partial<Sdk.S3ServiceException> = asError(thrown);
+    const status = error.$metadata?.httpStatusCode;
+    const reason = status ? `${status} ${error.name}: ${error.message}` : describeCause(error);
+    super(`${request.method} at ${way} has failed with ${reason}`);
+    this.status = status;
+  }
+}
+
+/** The innermost cause of an error, such as `connect ECONNREFUSED 10.0.0.7:9000`. */
+function describeCause(thrown: unknown): string {
+  const { cause, message, code = '' }: NodeJS.ErrnoException = asError(thrown);
+  return cause ? describeCause(cause) : message || code;
+}
+
+/**
+ * Buckets with Object Lock require a checksum, and MD5 is the one that all stores know. The SDK
+ * does not send it, and would block the member while it computes the SHA-256 for the signature.
+ */
+async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
+  if (body === undefined) return;
+  const [md5, sha256] = [createHash('md5'), createHash('sha256')];
+  for (const slice of slices(body)) {
+    md5.update(slice);
+    sha256.update(slice);
+    await nextTurn();
+  }
+  headers['content-md5'] = md5.digest('base64');
+  headers['x-amz-content-sha256'] = sha256.digest('hex');
+}
+
+/**
+ * Sends the requests of the SDK for S3 and STS. Its own handler ignores the proxy variables, has no
+ * limit for a response, and resolves names in the thread pool, which LevelDB needs.
+ */
+async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: AbortSignal } = {}) {
+  const { method, headers, body, query } = request;
+  const url = toUrl(request);
+  const limitMs = body === undefined ? SILENCE_MS : UPLOAD_SILENCE_MS;
+  const silence = new AbortController();
+  const timer = setTimeout(() => silence.abort(new Error(`silence for ${limitMs} ms`)), limitMs);
+  timer.unref();
+  const response = await sendRequest(url, {
+    method,
+    headers,
+    body: body === undefined ? undefined : slices(body, () => timer.refresh()),
+    proxy: proxyFor(url),
+    signal: abortSignal ? AbortSignal.any([abortSignal, silence.signal]) : silence.signal,
+  });
+  response.once('close', () => clearTimeout(timer));
+
+  const { statusCode = 0 } = response;
+  const isDownload = statusCode < 300 && query['x-id'] === 'GetObject';
+  async function* chunks(): AsyncIterable<Buffer> {
+    let sizeBytes = 0;
+    for await (const chunk of response as AsyncIterable<Buffer>) {
+      sizeBytes += chunk.length;
+      if (!isDownload && sizeBytes > MAX_TEXT_BYTES) {
+        throw new Error(`a response above ${MAX_TEXT_BYTES} bytes`);
+      }
+      timer.refresh();
+      yield chunk;
+    }
+  }
+  const content = statusCode < 300 ? chunks() : withoutSecrets(await text(chunks()), request);
+  const stream = Readable.from(content, { objectMode: false });
+  return { response: { statusCode, headers: response.headers, body: stream } };
+}
+
+/** The message of an error can repeat the credentials of the request. */
+function withoutSecrets(xml: string, { headers, body }: SdkRequest): string {
+  const secrets = [
+    /Credential=([^/]+)/.exec(headers['authorization'] ?? '')?.[1],
+    headers['x-amz-security-token'],
+    typeof body === 'string' && new URLSearchParams(body).get('WebIdentityToken'),
+  ];
+  return secrets.reduce<string>((rest, one) => (one ? rest.replaceAll(one, '...') : rest), xml);
+}
+
+function toUrl({ protocol, hostname, port, path, query }: SdkRequest): URL {
+  const url = new URL(`${protocol}//${hostname}${port ? `:${port}` : ''}${path}`);
+  url.search = stringify(query);
+  return url;
+}
+
+function* slices(body: Buffer | string, onSlice?: () => void): Iterable<Buffer> {
+  const bytes = typeof body === 'string' ? Buffer.from(body) : body;
+  for (let at = 0; at < bytes.length; at += SLICE_BYTES) {
+    onSlice?.();
+    yield bytes.subarray(at, at + SLICE_BYTES);
+  }
+}
