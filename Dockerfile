@@ -9,9 +9,9 @@ COPY proto proto
 COPY src src
 # For `raftkv --version`. `npm run image` sets it; otherwise the commit is unknown.
 ARG SOURCE_COMMIT
-# koffi stays: Podman under systemd sets NOTIFY_SOCKET.
-RUN npm run build && mkdir /kept && mv node_modules/koffi node_modules/@koromix /kept \
-    && npm prune --omit=dev --ignore-scripts && cp -r /kept/. node_modules
+# The optional peers become required, so that they stay: the AWS SDK for buckets, and koffi because
+# Podman under systemd sets NOTIFY_SOCKET.
+RUN npm run build && npm pkg delete devDependencies peerDependenciesMeta && npm prune --ignore-scripts
 
 FROM node:24-bookworm-slim
 # MALLOC_ARENA_MAX, NODE_OPTIONS: see "Memory" in docs/explanation/space-and-memory.md
@@ -25,7 +25,9 @@ WORKDIR /opt/raftkv
 COPY --from=build /src/node_modules node_modules
 COPY --from=build /src/dist/program dist/program
 COPY --from=build /src/dist/console dist/console
-COPY package.json LICENSE ./
+COPY --from=build /src/dist/bundled.cdx.json dist/
+COPY --from=build /src/package.json ./
+COPY LICENSE ./
 COPY bin bin
 COPY proto proto
 RUN ln -s /opt/raftkv/bin/raftkv /usr/local/bin/raftkv \

@@ -168,6 +168,7 @@ function namedForTracers() {
   const fs = require('node:fs');
   const path = require('node:path');
   require.resolve('./bcrypt-thread.mjs');
+  require.resolve('@aws-sdk/client-s3');
 ${pages.join('\n')}
 }
 `;

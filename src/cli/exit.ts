@@ -13,6 +13,8 @@ const EXIT_TIMEOUT_MS = 5_000;
  * that are files are replaced with the null device first.
  */
 export function releaseOutputFilesAtExit(): void {
+  // koffi is loaded only on Linux.
+  if (process.platform !== 'linux') return;
   for (const descriptor of [1, 2].filter((one) => fstatSync(one).isFile())) {
     process.once('exit', () => {
       try {

@@ -78,7 +78,7 @@ test('a download with a wrong length is repeated, and never leads to an older ba
     (response, content) => response.write(content, () => response.end('more')),
     (response) => response.write('x'.repeat(36), () => response.end()),
   );
-  assert.match(await restore(t, BUCKET), /r42\.db .*: the download has 36 bytes, expected/);
+  assert.match(await restore(t, BUCKET), /r42\.db: the download has 36 bytes, expected/);
   faults.push((response) => response.end('x'.repeat(36)));
   assert.equal(await restore(t, BUCKET), 'restored');
 });

@@ -12,11 +12,14 @@ import {
   symlinkSync,
   writeFileSync,
 } from 'node:fs';
+import { isBuiltin } from 'node:module';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
 import { after, before, test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
+import { build } from 'esbuild';
+import { fakeBucket } from '../backup/fake-s3.js';
 import { Running } from '../cli/processes.js';
 import { freeBasePort } from '../cluster/ports.js';
 
@@ -25,6 +28,8 @@ const root = fileURLToPath(new URL('../..', import.meta.url));
 const consumer = fileURLToPath(new URL('consumer', import.meta.url));
 /** Much longer than any step takes. */
 const TIMEOUT_MS = 120_000;
+const PROGRAM = 'node_modules/raftkv/bin/raftkv';
+const ANY_PORTS = ['client', 'peer'].map((port) => `--listen-${port}-urls=http://127.0.0.1:0`);
 
 interface Manifest {
   readonly version: string;
@@ -47,18 +52,16 @@ before(async () => {
   await run('tar', ['-xzf', tarball, '-C', modules], { timeout: TIMEOUT_MS });
   await run('mv', [join(modules, 'package'), join(modules, 'raftkv')]);
   symlinkSync(join('..', 'raftkv', 'bin', 'raftkv'), join(modules, '.bin', 'raftkv'));
-  for (const name of [
-    ...Object.keys(manifest.dependencies),
-    '@types/node',
-    'croner',
-    'fastify',
-    'prom-client',
-    'zod',
-  ]) {
-    mkdirSync(dirname(join(modules, name)), { recursive: true });
-    symlinkSync(join(root, 'node_modules', name), join(modules, name));
-  }
+  const ofExamples = ['@types/node', 'croner', 'fastify', 'zod'];
+  for (const name of [...Object.keys(manifest.dependencies), ...ofExamples]) link(name);
 });
+
+/** Installs a package of the repository in the project. */
+function link(name: string): void {
+  const path = join(project, 'node_modules', name);
+  mkdirSync(dirname(path), { recursive: true });
+  symlinkSync(join(root, 'node_modules', name), path);
+}
 
 after(() => rmSync(project, { recursive: true, force: true }));
 
@@ -85,6 +88,33 @@ test('CommonJS requires the package, also where it cannot require an ES module',
   const used = 'embedded b, in memory b, one class of errors';
   assert.equal(await printed('app.cjs'), `${used}, the ES module\n`);
   assert.equal(await printed('--no-experimental-require-module', 'app.cjs'), `${used}, a copy\n`);
+});
+
+// As an override or `npm audit fix` would replace them.
+for (const [name, ...args] of [
+  ['yargs', '--help'],
+  ['yargs-parser', 'version'],
+  ['@grpc/grpc-js', 'get', 'a'],
+  ['yaml', 'server', '--config-file=package.json'],
+  ['pino', 'server', '--data-dir=replaced'],
+  ['level', 'server', '--data-dir=replaced', ...ANY_PORTS],
+] as const) {
+  test(`the program runs the installed version of ${name}`, async (t) => {
+    const modules = join(project, 'node_modules', 'raftkv', 'node_modules');
+    t.after(() => rmSync(modules, { recursive: true }));
+    mkdirSync(join(modules, name), { recursive: true });
+    writeFileSync(join(modules, name, 'index.js'), 'process.exit(42);');
+    await assert.rejects(printed(PROGRAM, ...args), { code: 42 });
+  });
+}
+
+test('a bucket needs the AWS SDK, and the error says how to get it', async (t) => {
+  const list = () => printed(PROGRAM, 'snapshot', 'list', 's3://b/');
+  const { requests } = await fakeBucket(t);
+  await assert.rejects(list(), { stderr: /^Error: .*run `npm install @aws-sdk\/client-s3`\n$/ });
+  link('@aws-sdk/client-s3');
+  assert.doesNotMatch(await list(), /warning/i);
+  assert.equal(requests.length, 1);
 });
 
 const typed = [
@@ -251,18 +281,65 @@ test(
   },
 );
 
-test('the package contains no unused files, and the licences of all that is bundled', () => {
+test('the package contains no unused files', () => {
   const dist = join(project, 'node_modules', 'raftkv', 'dist');
-  assert.deepEqual(readdirSync(dist).sort(), ['commonjs', 'console', 'esm', 'program']);
+  assert.deepEqual(readdirSync(dist).sort(), [
+    'bundled.cdx.json',
+    'commonjs',
+    'console',
+    'esm',
+    'program',
+  ]);
   const files = readdirSync(dist, { recursive: true }).map(String);
   const isUsed = (file: string) =>
-    /(\.([cm]?js|d\.ts)|LICENSES\.txt|commonjs\/package\.json)$/.test(file) ||
+    /(\.([cm]?js|d\.ts)|LICENSES\.txt|\.cdx\.json|commonjs\/package\.json)$/.test(file) ||
     file.startsWith('console/');
   const odd = files.filter((file) => /\.\w+$/.test(file) && !isUsed(file));
   assert.deepEqual(odd, []);
-  const licences = readFileSync(join(dist, 'program/LICENSES.txt'), 'utf8');
-  for (const name of ['bcryptjs', 'jose', 'lru-cache', 'preact', 'sorted-btree', 'yaml']) {
-    assert.match(licences, new RegExp(`^${name} \\d.*\\n\\n[^]{0,1500}copyright`, 'im'));
+});
+
+/** The packages that these sources import, and with `bundle` also those that the packages import. */
+async function packagesUsedBy(packages: 'bundle' | 'external', ...sources: string[]) {
+  const { metafile } = await build({
+    entryPoints: sources.map((source) => join(root, 'src', source)),
+    packages,
+    platform: 'node',
+    format: 'esm',
+    bundle: true,
+    metafile: true,
+    write: false,
+    outdir: 'unused',
+  });
+  const imports = Object.values(metafile.inputs).flatMap((input) => input.imports);
+  const names = imports.map(({ path, original = path }) => /^(@.+?\/)?\w[^/]*/.exec(original)?.[0]);
+  return [...new Set(names)]
+    .filter((name) => name !== undefined)
+    .filter((name) => !isBuiltin(name))
+    .sort();
+}
+
+test('npm sbom and the shipped CycloneDX file together name every package that runs', async () => {
+  const read = (file: string) =>
+    readFileSync(join(project, 'node_modules/raftkv/dist', file), 'utf8');
+  const namesIn = (bom: string) =>
+    (JSON.parse(bom) as { components: { name: string }[] }).components.map(({ name }) => name);
+  const sbom = await run('npm', ['sbom', '--sbom-format=cyclonedx'], { cwd: root, maxBuffer: Infinity });
+  const program = ['program/main.cjs', 'program/server.cjs', 'program/bcrypt-thread.mjs'];
+  const entries = ['cli/main.ts', 'embed/thread/main.ts', 'api/auth/bcrypt-thread.mjs', 'index.ts'];
+  const used = await packagesUsedBy('external', ...entries, 'testing/index.ts');
+  assert.ok(used.includes('jose'), used.join());
+  for (const name of used) {
+    assert.ok(name in manifest.dependencies && namesIn(sbom.stdout).includes(name), name);
+    assert.match(program.map(read).join(), new RegExp(`(require\\(\\s*"|from ')${name}["'/]`));
+  }
+
+  const bundled = await packagesUsedBy('bundle', 'console/main.tsx');
+  assert.deepEqual(namesIn(read('bundled.cdx.json')).sort(), bundled);
+  for (const name of bundled) {
+    assert.match(
+      read('program/LICENSES.txt'),
+      new RegExp(`^${name} \\d[^]{0,1500}copyright`, 'im'),
+    );
   }
 });
 
@@ -315,5 +392,5 @@ test('an installation stays small', (t) => {
   const others = sizes.reduce((sum, size) => sum + size);
   const found = `${own.toFixed(1)} MiB, and ${installed.length} packages with ${others.toFixed(1)}`;
   t.diagnostic(found);
-  assert.ok(own < 8 && others < 25 && installed.length <= 85, found);
+  assert.ok(own < 8 && others < 42 && installed.length <= 100, found);
 });
