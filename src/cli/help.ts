@@ -24,8 +24,9 @@ export async function showHelp(argv: readonly string[]): Promise<void> {
 async function helpText(argv: readonly string[]): Promise<string> {
   const line = ` ${argv.join(' ')} `;
   const command = commands.find((one) => line.includes(` ${nameOf(one)} `));
-  if (command !== undefined)
+  if (command !== undefined) {
     return commandHelp(command, nameOf(command) === 'server' ? groups : {});
+  }
   const group = commands.filter((one) => line.includes(` ${nameOf(one).split(' ')[0]} `));
   const parts = ['raftkv <command> [flags]'];
   const tasks = group.length > 0 ? { Commands: group } : commandsByTask;

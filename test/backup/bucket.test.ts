@@ -88,13 +88,15 @@ test('no other answer counts as an empty bucket, and no error shows a secret', a
   const { bucket } = await scripted(
     t,
     [200, '<html>Welcome</html>'],
+    [200, '<html>Not XML<br></html>'],
     [200, ''],
+    [200, '<ListBucketResult><Name>b</Name>'],
     [200, '<ListAllMyBucketsResult><Buckets/></ListAllMyBucketsResult>'],
     [404, '<Error><Code>NoSuchBucket</Code></Error>'],
     [301, ''],
     [403, '<Error><Code>InvalidToken</Code><Token-0>hidden</Token-0></Error>'],
   );
-  const noListing = Array<RegExp>(3).fill(/is this an S3 server/);
+  const noListing = Array<RegExp>(5).fill(/is this an S3 server/);
   for (const expected of [...noListing, /NoSuchBucket/, /301/, /^(?!.*hidden).*403/]) {
     await assert.rejects(bucket.list(), { code: 'STORAGE_BUCKET', message: expected });
   }

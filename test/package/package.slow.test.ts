@@ -298,7 +298,7 @@ test('the package contains no unused files', () => {
   assert.deepEqual(odd, []);
 });
 
-/** The packages that these sources import, and with `bundle` also those that the packages import. */
+/** The packages that these sources import. With `bundle`, also the indirect ones. */
 async function packagesUsedBy(packages: 'bundle' | 'external', ...sources: string[]) {
   const { metafile } = await build({
     entryPoints: sources.map((source) => join(root, 'src', source)),
@@ -323,7 +323,10 @@ test('npm sbom and the shipped CycloneDX file together name every package that r
     readFileSync(join(project, 'node_modules/raftkv/dist', file), 'utf8');
   const namesIn = (bom: string) =>
     (JSON.parse(bom) as { components: { name: string }[] }).components.map(({ name }) => name);
-  const sbom = await run('npm', ['sbom', '--sbom-format=cyclonedx'], { cwd: root, maxBuffer: Infinity });
+  const sbom = await run('npm', ['sbom', '--sbom-format=cyclonedx'], {
+    cwd: root,
+    maxBuffer: Infinity,
+  });
   const program = ['program/main.cjs', 'program/server.cjs', 'program/bcrypt-thread.mjs'];
   const entries = ['cli/main.ts', 'embed/thread/main.ts', 'api/auth/bcrypt-thread.mjs', 'index.ts'];
   const used = await packagesUsedBy('external', ...entries, 'testing/index.ts');

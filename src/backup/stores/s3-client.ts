@@ -116,7 +116,11 @@ export class RequestError extends Error {
     const way = proxy ? `${url.origin} through ${proxy.origin}` : url.origin;
     const error: Partial<Sdk.S3ServiceException> = asError(thrown);
     const status = error.$metadata?.httpStatusCode;
-    const reason = status ? `${status} ${error.name}: ${error.message}` : describeCause(error);
+    // Without a fault, the SDK could not parse the response.
+    const explanation = error.$fault
+      ? `${error.name}: ${error.message}`
+      : '(is this an S3 server?)';
+    const reason = status ? `${status} ${explanation}` : describeCause(error);
     super(`${request.method} at ${way} has failed with ${reason}`);
     this.status = status;
   }
@@ -164,22 +168,28 @@ async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: Abor
   });
   response.once('close', () => clearTimeout(timer));
 
-  const { statusCode = 0 } = response;
-  const isDownload = statusCode < 300 && query['x-id'] === 'GetObject';
-  async function* chunks(): AsyncIterable<Buffer> {
+  async function* chunks(limitBytes: number): AsyncIterable<Buffer> {
     let sizeBytes = 0;
-    for await (const chunk of response as AsyncIterable<Buffer>) {
-      sizeBytes += chunk.length;
-      if (!isDownload && sizeBytes > MAX_TEXT_BYTES) {
-        throw new Error(`a response above ${MAX_TEXT_BYTES} bytes`);
+    try {
+      for await (const chunk of response as AsyncIterable<Buffer>) {
+        sizeBytes += chunk.length;
+        if (sizeBytes > limitBytes) throw new Error(`a response above ${limitBytes} bytes`);
+        timer.refresh();
+        yield chunk;
       }
-      timer.refresh();
-      yield chunk;
+    } catch (cause) {
+      silence.signal.throwIfAborted();
+      throw new Error('the response is incomplete', { cause });
     }
   }
-  const content = statusCode < 300 ? chunks() : withoutSecrets(await text(chunks()), request);
-  const stream = Readable.from(content, { objectMode: false });
-  return { response: { statusCode, headers: response.headers, body: stream } };
+  const { statusCode = 0 } = response;
+  const answer = (content: AsyncIterable<Buffer> | string) => {
+    const stream = Readable.from(content, { objectMode: false });
+    return { response: { statusCode, headers: response.headers, body: stream } };
+  };
+  if (statusCode < 300 && query['x-id'] === 'GetObject') return answer(chunks(Infinity));
+  const xml = await text(chunks(MAX_TEXT_BYTES));
+  return answer(statusCode < 300 ? xml : withoutSecrets(xml, request));
 }
 
 /** The message of an error can repeat the credentials of the request. */
