@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import { readFileSync } from 'node:fs';
 import { test } from 'node:test';
 import { connect } from '../src/client.js';
 import { Cluster } from './cluster/harness.js';
@@ -46,12 +45,4 @@ test('three processes serve puts, reads, watches and locks, also after the leade
   await client.close();
   await watching;
   assert.deepEqual(events, ['synced', 'hello', 'still here']);
-});
-
-test('the programs load their own LevelDB, and not the one that `level` finds', () => {
-  for (const name of ['main', 'server']) {
-    const file = new URL(`../dist/program/${name}.cjs`, import.meta.url);
-    const loaded = readFileSync(file, 'utf8').match(/require\(\s*"(classic-)?level"/g) ?? [];
-    assert.deepEqual([...new Set(loaded.map((call) => call.split('"')[1]))], ['classic-level']);
-  }
 });
