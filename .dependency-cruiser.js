@@ -165,12 +165,6 @@ export default {
       from: { pathNot: '^src/lib/names\\.ts$' },
       to: { dependencyTypes: ['core'], path: '^dns' },
     },
-    {
-      name: 'no-dynamic-import-of-packages',
-      comment: 'The bundled program has no named exports of them.',
-      from: {},
-      to: { dynamic: true, pathNot: '^src/' },
-    },
     { name: 'no-unresolved-import', from: {}, to: { couldNotResolve: true } },
   ].map((rule) => ({ severity: 'error', ...rule })),
   options: {

@@ -44,7 +44,7 @@ export async function compiled(root) {
     outfile: join(folder, 'dist/program/server.cjs'),
     bundle: true,
     format: 'cjs',
-    external: ['classic-level', '@grpc/grpc-js', 'yaml'],
+    packages: 'external',
   });
   await Promise.all([modulesBuilt, threadBuilt]);
   return folder;

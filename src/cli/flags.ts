@@ -73,7 +73,7 @@ export function readFlags<Declared extends Flags>(
 }
 
 /** Reads a boolean as Go does. @throws Failure */
-export function booleanOf(text: string, name: string): boolean {
+function booleanOf(text: string, name: string): boolean {
   if (/^(1|t|true)$/i.test(text)) return true;
   if (/^(0|f|false)$/i.test(text)) return false;
   throw invalid(text, name, 'true or false');
