@@ -14,6 +14,8 @@ export function startThread(
 ): Worker {
   const { NODE_OPTIONS: given = '' } = process.env;
   const NODE_OPTIONS = given.replace(PRELOAD, (option) => (option.includes('.pnp.') ? option : ''));
+  // Under `node --watch`, the thread would otherwise send a message for each module that it loads.
+  const env = { ...process.env, NODE_OPTIONS, WATCH_REPORT_DEPENDENCIES: '' };
   // A thread cannot start with some arguments of the process, such as --input-type.
-  return new Worker(path, { ...options, execArgv: [], env: { ...process.env, NODE_OPTIONS } });
+  return new Worker(path, { ...options, execArgv: [], env });
 }
