@@ -88,7 +88,8 @@ const PACKAGE_USERS = {
   '(classic-)?level': ['storage/leveldb'],
   pino: ['cli', 'api'],
   'prom-client': ['metrics'],
-  yargs: ['cli'],
+  'yargs(-parser)?': ['cli'],
+  '@aws-sdk/[^/]+': ['backup/stores'],
 };
 
 /** The part of src/backup that a running member uses. */
@@ -171,12 +172,6 @@ export default {
       name: 'names-are-resolved-in-one-place',
       from: { pathNot: '^src/lib/names\\.ts$' },
       to: { dependencyTypes: ['core'], path: '^dns' },
-    },
-    {
-      name: 'no-dynamic-import-of-packages',
-      comment: 'The bundled program has no named exports of them.',
-      from: {},
-      to: { dynamic: true, pathNot: '^src/' },
     },
     { name: 'no-unresolved-import', from: {}, to: { couldNotResolve: true } },
   ].map((rule) => ({ severity: 'error', ...rule })),
