@@ -7,6 +7,7 @@ import { measureApplication, measureEmbedded } from './embedded.js';
 import { measureKeys } from './keys.js';
 import { measureLeases } from './leases.js';
 import { measureLocks } from './locks.js';
+import { measureSpike } from './overload.js';
 import { drawPicture, nameApart, PICTURED_LOADS, PICTURED_RTT_MS } from './picture.js';
 import { coreTimes } from './process-usage.js';
 import { renderResults, resultsAsJson } from './report.js';
@@ -32,6 +33,9 @@ In place of that:
     --minutes N      length of each measurement (default 1). Prints memory and disk each minute
     --secure         with TLS and users
     --rtt MS         a round trip between two members takes so much longer, as between zones
+  --overload       spikes of requests at members with a CPU limit. The limit needs Linux and root
+    --spike CPU:N    thousandths of a core, and requests per second; may be repeated (default 250:3000, 100:2000)
+    --seconds N      length of each spike (default 15)
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with so many keys; one round by default. --only sorted or random: the order of the writes
   --leases N       what so many leases cost
@@ -55,6 +59,9 @@ const { values } = parseArgs({
     minutes: { type: 'string', default: '1' },
     secure: { type: 'boolean', default: false },
     rtt: { type: 'string', default: '0' },
+    overload: { type: 'boolean', default: false },
+    spike: { type: 'string', multiple: true, default: ['250:3000', '100:2000'] },
+    seconds: { type: 'string', default: '15' },
     picture: { type: 'string' },
     keys: { type: 'string' },
     leases: { type: 'string' },
@@ -136,6 +143,14 @@ for (let round = 0; round < rounds; round++) {
       for (const [place, figures] of (await measureSteady(group, steady)).entries()) {
         results.get(group[place]!.name)?.push({ loads: new Map(), figures });
       }
+    }
+  } else if (values.overload) {
+    for (const one of inTurn) {
+      const rows = [];
+      for (const spike of values.spike) {
+        rows.push(...(await measureSpike(one, spike, Number(values.seconds))));
+      }
+      results.get(one.name)?.push({ loads: new Map(), figures: new Map(rows) });
     }
   } else if (values.picture !== undefined) {
     const full = await runRound(inTurn, timing, PICTURED_LOADS);

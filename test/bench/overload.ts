@@ -1,0 +1,144 @@
+import { randomBytes, randomInt } from 'node:crypto';
+import { existsSync, mkdirSync, rmdirSync, writeFileSync } from 'node:fs';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
+import { EtcdError } from '../../src/rpc/status.js';
+import { callOnce, type Cluster } from '../cluster/harness.js';
+import { methods } from '../wire/etcd-messages.js';
+import { framed, GrpcConnection } from '../wire/grpc-connection.js';
+import { encode } from '../wire/protobuf.js';
+import { type Contestant, prepareCluster } from './round.js';
+import { keepAlive, type Workload, workloads } from './workloads.js';
+
+const DEADLINE_MS = 2000;
+const DEADLINE = [['grpc-timeout', `${DEADLINE_MS}m`]] as const;
+/** Requests per second before and after the spike, and of the second client during it. */
+const CALM_RATE = 30;
+const QUIET_RATE = 10;
+const LEASE_TTL_SECONDS = 5;
+const CGROUPS = '/sys/fs/cgroup';
+const PERIOD_MICROSECONDS = 100_000;
+
+const keys = Array.from({ length: 1000 }, (_, number) => `key-${number}`);
+const value = randomBytes(1024);
+const puts = keys.map((key) => framed(encode(methods.put.request, { key, value })));
+const gets = keys.map((key) => framed(encode(methods.range.request, { key })));
+const MIXED: readonly Workload[] = [
+  { ...workloads.put, next: () => puts[randomInt(keys.length)]! },
+  { ...workloads.put, path: methods.range.path, next: () => gets[randomInt(keys.length)]! },
+];
+
+/**
+ * Sends a spike of requests to a new cluster whose members have a CPU limit.
+ *
+ * @param spike the limit in thousandths of a core and the requests per second, such as `250:3000`
+ * @returns the results by the names of their rows
+ */
+export async function measureSpike(contestant: Contestant, spike: string, seconds: number) {
+  const [millicores = NaN, rate = NaN] = spike.split(':').map(Number);
+  const cluster = await prepareCluster(contestant);
+  try {
+    for (const member of cluster.members) member.start();
+    await cluster.ready();
+    const { clientPort } = await cluster.leader();
+    const ask = (method: typeof methods.put, fields = {}) => callOnce(clientPort, method, fields);
+    const term = async () => Number((await ask(methods.status))['raftTerm']);
+    await ask(methods.put, { key: 'first' });
+    await ask(methods.leaseGrant, { ID: 1, TTL: LEASE_TTL_SECONDS });
+    const termBefore = await term();
+    const limit = limitCpu(cluster, millicores) ? `${millicores}m` : 'no CPU limit';
+
+    const [busy, quiet] = [await connect(cluster), await connect(cluster)];
+    const calmSeconds = seconds / 5;
+    const afterSeconds = (2 * seconds) / 3;
+    const totalSeconds = calmSeconds + seconds + afterSeconds;
+    const renewing = offer(quiet, [keepAlive(1)], 3 / LEASE_TTL_SECONDS, totalSeconds);
+    await offer(busy, MIXED, CALM_RATE, calmSeconds);
+    const [during, beside] = await Promise.all([
+      offer(busy, MIXED, rate, seconds),
+      offer(quiet, MIXED, QUIET_RATE, seconds),
+    ]);
+    const after = await offer(busy, MIXED, CALM_RATE, afterSeconds);
+    await renewing;
+    const hasLease = await ask(methods.leaseTimeToLive, { ID: 1 }).then(
+      ({ TTL }) => Number(TTL) >= 0,
+      () => false,
+    );
+    await sleep(DEADLINE_MS);
+
+    const failedPercent = ({ sent, inTime }: Counts) => 100 * (1 - inTime / sent);
+    return Object.entries({
+      'answered in time, per second': during.inTime / seconds,
+      'refused, per second': during.refused / seconds,
+      'failed for a quiet client, %': failedPercent(beside),
+      'failed after the spike, %': failedPercent(after),
+      'leases lost': hasLease ? 0 : 1,
+      elections: (await term()) - termBefore,
+    }).map(([name, figure]) => [`${limit}, ${rate}/s: ${name}`, figure] as const);
+  } finally {
+    await cluster.destroy();
+  }
+}
+
+function connect({ members }: Cluster): Promise<GrpcConnection[]> {
+  return Promise.all(members.map(({ clientPort }) => GrpcConnection.open('127.0.0.1', clientPort)));
+}
+
+interface Counts {
+  sent: number;
+  inTime: number;
+  refused: number;
+}
+
+/**
+ * Sends requests on schedule, to each member in turn, whether or not earlier ones were answered.
+ * Resolves after the last one is sent. The counts are final when its deadline has passed.
+ */
+async function offer(
+  connections: readonly GrpcConnection[],
+  kinds: readonly Workload[],
+  perSecond: number,
+  seconds: number,
+): Promise<Counts> {
+  const counts = { sent: 0, inTime: 0, refused: 0 };
+  const begunAt = performance.now();
+  for (; counts.sent < perSecond * seconds; counts.sent++) {
+    const dueAt = begunAt + (1000 * counts.sent) / perSecond;
+    if (dueAt > performance.now()) await sleep(dueAt - performance.now());
+    const { path, next, isRight } = kinds[counts.sent % kinds.length]!;
+    connections[counts.sent % connections.length]!.start(
+      path,
+      next(),
+      (reply) => {
+        if (reply.message === EtcdError.tooManyRequests) counts.refused++;
+        else if (isRight(reply) && performance.now() - dueAt <= DEADLINE_MS) counts.inTime++;
+      },
+      DEADLINE,
+    );
+  }
+  return counts;
+}
+
+/** Moves each member into a cgroup of its own. Returns false, and says why, if it cannot. */
+function limitCpu(cluster: Cluster, millicores: number): boolean {
+  const quota = (PERIOD_MICROSECONDS * millicores) / 1000;
+  const isVersion2 = existsSync(join(CGROUPS, 'cgroup.controllers'));
+  // With the highest weight, other programs on the machine take little of the quota away.
+  const settings = isVersion2
+    ? { 'cpu.max': `${quota} ${PERIOD_MICROSECONDS}`, 'cpu.weight': 10_000 }
+    : { 'cpu.cfs_quota_us': quota, 'cpu.shares': 100_000 };
+  try {
+    for (const member of cluster.members) {
+      const group = join(CGROUPS, isVersion2 ? '' : 'cpu', `raftkv-bench-${member.pid}`);
+      mkdirSync(group);
+      cluster.onDestroy(() => member.kill().then(() => rmdirSync(group)));
+      for (const [file, setting] of Object.entries({ ...settings, 'cgroup.procs': member.pid })) {
+        writeFileSync(join(group, file), String(setting));
+      }
+    }
+    return true;
+  } catch (error) {
+    console.error(`The members have no CPU limit, which needs Linux and root: ${String(error)}`);
+    return false;
+  }
+}
