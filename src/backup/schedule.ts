@@ -1,3 +1,4 @@
+import { backoffMs } from '../lib/backoff.js';
 import type { BackupPlan } from '../config/backups.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
@@ -290,8 +291,8 @@ export class ScheduledBackups {
       return this.#written;
     } catch (thrown) {
       if (thrown instanceof UnverifiedBackupError) {
-        const pauseMs = CHECK_MS * 2 ** this.#unverified.size;
-        this.#pausedUntil = clock.now() + Math.min(pauseMs, this.plan.intervalMs);
+        const backoff = { firstMs: CHECK_MS, maxMs: this.plan.intervalMs };
+        this.#pausedUntil = clock.now() + backoffMs(backoff, this.#unverified.size);
         this.#unverified.add(name);
       }
       throw thrown;

@@ -1,3 +1,5 @@
+import { type Backoff, backoffMs } from '../lib/backoff.js';
+import type { Random } from '../lib/random.js';
 import type { Clock } from '../lib/clock.js';
 import { asError, withCaller } from '../lib/errors.js';
 import type { ResponseHeader } from '../rpc/generated/etcdserverpb.js';
@@ -13,8 +15,13 @@ import { CALL, checkOptions } from './options.js';
 import type { Answer, CallOptions } from './types.js';
 
 /** Pauses between attempts while no member has a leader. An election takes about a second. */
-const FIRST_PAUSE_MS = 25;
-const MAX_PAUSE_MS = 200;
+const BACKOFF: Backoff = { firstMs: 25, maxMs: 200 };
+/**
+ * The budget for retries of calls that an overloaded member has refused. Each successful call earns
+ * a part of a retry, so retries add at most that part to the load.
+ */
+const MAX_RETRY_BUDGET = 10;
+const RETRIES_PER_SUCCESS = 0.1;
 /**
  * The part of the remaining time for the first attempt, if another member can answer too. Later
  * attempts get more.
@@ -39,8 +46,11 @@ interface Request<T> {
 
 /** Sends calls and opens streams, each to the next endpoint. */
 export class Calls {
+  #retryBudget = MAX_RETRY_BUDGET;
+
   constructor(
     readonly clock: Clock,
+    readonly random: Random,
     private readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: number,
@@ -48,8 +58,8 @@ export class Calls {
 
   /**
    * Sends a request to the next endpoint, and to others as long as the failures are `retryable`.
-   * When all have failed, starts again if a member has no leader, or with `waitForReady`. Rejects
-   * with ClientError.
+   * When all have failed, starts again if a member has no leader, or with `waitForReady`. After
+   * `too many requests` it pauses before the next endpoint. Rejects with ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,
@@ -78,17 +88,28 @@ export class Calls {
         return withHeader(method.response.decode(response));
       },
     };
-    for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs = Math.min(pauseMs * 2, MAX_PAUSE_MS)) {
+    for (let retries = 0; ; retries++) {
       try {
-        return await this.#sendToAny(request);
+        const response = await this.#sendToAny(request);
+        this.#retryBudget = Math.min(this.#retryBudget + RETRIES_PER_SUCCESS, MAX_RETRY_BUDGET);
+        return response;
       } catch (thrown) {
-        const isOver = !canRepeat(thrown) || !(waitForReady || hasNoLeader(thrown));
-        if (isOver || this.clock.now() + pauseMs >= request.deadline) {
+        const pauseMs = backoffMs(BACKOFF, retries, this.random);
+        const hasTime = this.clock.now() + pauseMs < request.deadline;
+        if (!hasTime || !canRepeat(thrown) || !this.#takeRetry(thrown, waitForReady)) {
           throw withCaller(maybeApplied ? asMaybeApplied(thrown) : thrown);
         }
+        await this.clock.sleep(pauseMs, options.signal);
       }
-      await this.clock.sleep(pauseMs, options.signal);
     }
+  }
+
+  /** Whether a call may start again after a pause. */
+  #takeRetry(failure: ClientError, waitForReady: boolean): boolean {
+    if (!isRefused(failure)) return waitForReady || hasNoLeader(failure);
+    if (this.#retryBudget < 1) return false;
+    this.#retryBudget--;
+    return true;
   }
 
   /**
@@ -114,7 +135,7 @@ export class Calls {
       try {
         return await this.#send(request, attempt);
       } catch (thrown) {
-        if (!canRepeat(thrown)) throw thrown;
+        if (!canRepeat(thrown) || isRefused(thrown)) throw thrown;
         // If a member says that there is no leader, this explains the failures of the others.
         if (failure === null || !hasNoLeader(failure)) failure = thrown;
         if (thrown.code === 'CLIENT_UNREACHABLE' || this.clock.now() >= request.deadline) break;
@@ -174,6 +195,10 @@ function asMaybeApplied(thrown: unknown): unknown {
   const { code, message, endpoint, retryable, status, cause } = thrown;
   const details = { endpoint, retryable, cause, ...(status !== null && { status }) };
   return new ClientError(code, message, { ...details, maybeApplied: true });
+}
+
+function isRefused({ reason }: ClientError): boolean {
+  return reason === 'TOO_MANY_REQUESTS';
 }
 
 function hasNoLeader({ reason }: ClientError): boolean {

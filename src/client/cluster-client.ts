@@ -51,7 +51,6 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
 export class ClusterClient extends Client {
   readonly #channels: readonly Channel[];
   readonly #calls: Calls;
-  readonly #random: Random;
   readonly #closed = new AbortController();
 
   /**
@@ -70,8 +69,8 @@ export class ClusterClient extends Client {
     } = options;
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#channels = channels;
-    this.#calls = new Calls(clock, endpoints, auth && new Authenticator(auth), commandTimeoutMs);
-    this.#random = options.random ?? new SystemRandom();
+    const { random = new SystemRandom() } = options;
+    this.#calls = new Calls(clock, random, endpoints, auth && new Authenticator(auth), commandTimeoutMs);
   }
 
   get closed(): AbortSignal {
@@ -107,7 +106,7 @@ export class ClusterClient extends Client {
   override watch(key: Bytes, options: WatchRequestOptions = {}): Watcher {
     checkOptions('watch', options, WATCH);
     if (this.closed.aborted) throw aborted('', undefined);
-    return new ResumingWatcher(this.#calls, this.#random, this.closed, key, options);
+    return new ResumingWatcher(this.#calls, this.closed, key, options);
   }
 
   override close(): void {

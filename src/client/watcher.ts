@@ -1,7 +1,7 @@
+import { backoffMs } from '../lib/backoff.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
 import { onAnyAbort } from '../lib/on-abort.js';
-import type { Random } from '../lib/random.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
@@ -33,8 +33,7 @@ const PROGRESS_REQUEST = Watch.request.encode({
  * Pauses between attempts to open a stream. They double with each failure; the first retry is
  * immediate.
  */
-const FIRST_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 1_000;
+const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
  * Limit of unread responses. Beyond it, the stream is closed until the application has read
  * everything.
@@ -50,7 +49,6 @@ const PAUSED = new Error('the application reads too slowly');
 export class ResumingWatcher implements Watcher {
   readonly created: Promise<number>;
   readonly #calls: Calls;
-  readonly #random: Random;
   readonly #request: Input<WatchCreateRequest>;
   readonly #reportsProgress: boolean;
   readonly #over = new AbortController();
@@ -70,7 +68,6 @@ export class ResumingWatcher implements Watcher {
   /** @param closed fires when the client is closed */
   constructor(
     calls: Calls,
-    random: Random,
     closed: AbortSignal,
     key: Bytes,
     options: WatchRequestOptions,
@@ -84,7 +81,6 @@ export class ResumingWatcher implements Watcher {
     } = options;
     const { NOPUT, NODELETE } = WatchCreateRequest_FilterType;
     this.#calls = calls;
-    this.#random = random;
     this.#nextRevision = startRevision;
     this.#reportsProgress = options.progressNotify ?? false;
     this.#request = {
@@ -151,7 +147,8 @@ export class ResumingWatcher implements Watcher {
         else if (canResumeAfter(thrown)) this.#failures++;
         else this.#end(thrown);
       }
-      if (this.#failures > 1) await this.#calls.clock.sleep(this.#pauseMs(), signal);
+      const { clock, random } = this.#calls;
+      if (this.#failures > 1) await clock.sleep(backoffMs(BACKOFF, this.#failures - 2, random), signal);
     }
   }
 
@@ -227,11 +224,6 @@ export class ResumingWatcher implements Watcher {
     this.#error = error === null ? null : asError(error);
     this.#over.abort(null);
     this.#changed.notifyAll();
-  }
-
-  #pauseMs(): number {
-    const longest = Math.min(FIRST_PAUSE_MS * 2 ** (this.#failures - 2), MAX_PAUSE_MS);
-    return longest / 2 + this.#random.below(longest / 2);
   }
 }
 

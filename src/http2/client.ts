@@ -1,3 +1,4 @@
+import { backoffMs } from '../lib/backoff.js';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
 import { SystemClock } from '../lib/clock.js';
@@ -13,8 +14,7 @@ import { OutputPool } from './output.js';
  * After a failed attempt to connect, calls fail at once for this time. It doubles with each
  * attempt.
  */
-const MIN_BACKOFF_MS = 100;
-const MAX_BACKOFF_MS = 1_000;
+const BACKOFF = { firstMs: 100, maxMs: 1_000 };
 
 const outputs = new OutputPool();
 const deadlines = new Deadlines(new SystemClock());
@@ -63,7 +63,7 @@ export class GrpcClient {
   #connection: ClientConnection | null = null;
   #nextCheckId = 0;
   #isConnecting = false;
-  #backoffMs = MIN_BACKOFF_MS;
+  #retries = 0;
   /** Monotonic time in ms. */
   #retryAt = 0;
   #lastFailure = '';
@@ -147,15 +147,14 @@ export class GrpcClient {
   #onClosed(connection: ClientConnection, reason: string): void {
     if (this.#connection === connection) this.#connection = null;
     this.#checkConnection();
-    if (connection.hasSettings) this.#backoffMs = MIN_BACKOFF_MS;
+    if (connection.hasSettings) this.#retries = 0;
     else this.#onFailure(reason); // the server does not speak HTTP/2
   }
 
   #onFailure(reason: string): void {
     if (this.#isClosed) return;
     this.#lastFailure = reason;
-    this.#retryAt = performance.now() + this.#backoffMs;
-    this.#backoffMs = Math.min(2 * this.#backoffMs, MAX_BACKOFF_MS);
+    this.#retryAt = performance.now() + backoffMs(BACKOFF, this.#retries++);
     this.#endWaiting();
   }
 

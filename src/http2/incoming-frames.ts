@@ -1,4 +1,4 @@
-import { ENDLESS } from '../lib/turn-scheduler.js';
+import { ENDLESS } from '../admission/turn-scheduler.js';
 import { FloodGuard } from './flood-guard.js';
 import {
   ConnectionError,

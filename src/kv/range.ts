@@ -1,4 +1,4 @@
-import type { Slice } from '../lib/turn-scheduler.js';
+import type { Slice } from '../admission/turn-scheduler.js';
 import {
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,

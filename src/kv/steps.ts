@@ -1,4 +1,4 @@
-import { ENDLESS } from '../lib/turn-scheduler.js';
+import { ENDLESS } from '../admission/turn-scheduler.js';
 
 /**
  * Work that is done in steps, so that it does not block the event loop. It yields at the end of

@@ -1,7 +1,9 @@
+import { Admission } from '../admission/admission.js';
+import { MemberError, OVERLOADED } from './errors.js';
 import { COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
-import { TurnScheduler } from '../lib/turn-scheduler.js';
+import { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import {
@@ -40,6 +42,7 @@ export interface MemberContext extends LocalContext {
 export interface LocalContext extends MemberOptions {
   readonly clock: Clock;
   readonly scheduler: TurnScheduler;
+  readonly admission: Admission;
   readonly random: Random;
   readonly logger: Logger;
   readonly peerClient: PeerClient | null;
@@ -65,6 +68,12 @@ export function localContext(
     peerClient,
   }: Pick<LocalContext, 'clock' | 'random' | 'logger'> & { readonly peerClient?: PeerClient },
 ): LocalContext {
+  const timing = {
+    clock,
+    scheduler: new TurnScheduler(clock),
+    requestTimeoutMs: requestTimeoutMs(options),
+  };
+  const timeout = new MemberError('MEMBER_TIMEOUT', 'the request did not start in time');
   return {
     tokenTtlMs: DEFAULT_TOKEN_TTL_MS,
     strictReconfigCheck: true,
@@ -73,14 +82,13 @@ export function localContext(
     slowApplyMs: DEFAULT_SLOW_APPLY_MS,
     tuning: {},
     ...options,
-    clock,
-    scheduler: new TurnScheduler(clock),
+    ...timing,
+    admission: new Admission({ ...timing, refusal: OVERLOADED, timeout }),
     random,
     logger,
     peerClient: peerClient ?? null,
     electionTimeoutMs: options.raft.electionTimeoutMs,
     heartbeatIntervalMs: options.raft.heartbeatIntervalMs,
-    requestTimeoutMs: requestTimeoutMs(options),
     commandVersion: options.tuning?.commandVersion ?? COMMAND_VERSION,
   };
 }

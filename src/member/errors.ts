@@ -96,10 +96,8 @@ export type MemberErrorCode =
   | 'MEMBER_NOT_ENOUGH_STARTED'
   | 'MEMBER_UNHEALTHY';
 
-/** @param what the kind of pending work, in the plural */
-export function tooManyRequests(what: string): MemberError {
-  return new MemberError(
-    'MEMBER_TOO_MANY_REQUESTS',
-    `too many ${what} are pending; try again when some have ended`,
-  );
-}
+/** Shared by all requests, because a stack trace costs more than serving a request. */
+export const OVERLOADED = new MemberError(
+  'MEMBER_TOO_MANY_REQUESTS',
+  'the member cannot finish the request in time; send fewer requests',
+);

@@ -9,7 +9,7 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { TurnScheduler } from '../lib/turn-scheduler.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';

@@ -12,6 +12,7 @@ import { MemberAuth, Tokens } from './auth.js';
 import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
+import { MemberError } from './errors.js';
 import { Checkpoints } from './leases/checkpoints.js';
 import { Leases } from './leases/leases.js';
 import { Lessor } from './leases/lessor.js';
@@ -267,7 +268,7 @@ export function wire(
     const published = runPublisher(context, incarnations, barrier, propose);
     return [
       flusher.run(),
-      runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
+      runRequestTimeouts(context, [local.admission, pending, applier.waiters, peerAddresses, watches]),
       published.then(() => selfManagement.run()),
       published.then(() => completePublication(context, incarnations, propose)),
       ...(autopilot ? [autopilot.run()] : []),
@@ -293,6 +294,7 @@ export function wire(
 
   /** Fails all pending requests and closes the watches, so that clients use another member. */
   function releaseClients(): void {
+    local.admission.failAll(new MemberError('MEMBER_STOPPED', 'the member has stopped'));
     pending.failAll();
     applier.waiters.failAll();
     leases.failAll();

@@ -10,8 +10,8 @@ import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/versi
 import type { MemberApi, MemberStatus } from '../member/api.js';
 import type { MemberMeters } from '../member/status/meters.js';
 import { ALARM_NAMES } from '../member/status/problems.js';
-import type { ConnectionBudget } from '../net/connection-budget.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
+import type { ConnectionBudget } from '../admission/connection-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';

@@ -6,7 +6,6 @@ import {
   type Socket,
 } from 'node:net';
 import { resolveHost } from '../lib/names.js';
-import type { ConnectionBudget } from './connection-budget.js';
 import { ListenError, parseListenUrl } from './listen-url.js';
 import { removeLeftOver, requireSocketPath } from './unix-socket.js';
 
@@ -34,7 +33,7 @@ const KEEPALIVE_MS = 300_000;
 export async function listen(
   url: string,
   onConnection: (socket: Socket) => void,
-  limit: ConnectionBudget | null = null,
+  limit: { take(socket: Socket): boolean; release(socket: Socket): void } | null = null,
   signal?: AbortSignal,
 ): Promise<Listener> {
   const place = parseListenUrl(url);

@@ -1,5 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
-import { MEMBER, type Owner } from '../lib/fair-queue.js';
+import { MEMBER, type Owner } from '../admission/callers.js';
 import { EtcdError, Status } from './status.js';
 
 /** How a call failed, as the client sees it: etcd's code and etcd's text. */

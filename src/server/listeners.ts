@@ -9,7 +9,7 @@ import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
 import type { MetricsSources } from '../metrics/metrics.js';
-import { ConnectionBudget } from '../net/connection-budget.js';
+import { ConnectionBudget } from '../admission/connection-budget.js';
 import {
   type ConnectionLimits,
   connectionLimitsOfProcess,
@@ -17,7 +17,7 @@ import {
   MIN_DESCRIPTORS,
 } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import type { ServerTls } from '../tls/port-tls.js';

@@ -7,7 +7,7 @@ import { asError } from '../lib/errors.js';
 import { replaceFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { storedIdentity } from '../storage/data-directory.js';

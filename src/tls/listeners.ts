@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
 import { asError } from '../lib/errors.js';
-import { FairQueue } from '../lib/fair-queue.js';
+import { FairQueue } from '../admission/fair-queue.js';
 import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { setServerContext } from '../lib/private-fields.js';
-import type { ConnectionBudget } from '../net/connection-budget.js';
+import type { ConnectionBudget } from '../admission/connection-budget.js';
 import { ListenError } from '../net/listen-url.js';
 import { isDisconnected, listen, type Listener } from '../net/listener.js';
 import { peek } from '../net/peek.js';
@@ -106,7 +106,7 @@ export class HandshakeQueue {
         };
         socket.once('close', () => (entry.begin = null));
         this.#waiting.push([remoteAddressOf(socket)], entry);
-        if (this.#waiting.size === 1) setImmediate(this.#beginNext);
+        if (this.#waiting.amount === 1) setImmediate(this.#beginNext);
       });
     });
   }
@@ -115,7 +115,7 @@ export class HandshakeQueue {
     let next = this.#waiting.shift();
     while (next && !next.begin) next = this.#waiting.shift();
     this.#waiting.charge(1);
-    if (this.#waiting.size > 0) setImmediate(this.#beginNext);
+    if (this.#waiting.amount > 0) setImmediate(this.#beginNext);
     next?.begin?.();
   };
 }

@@ -1,3 +1,4 @@
+import { backoffMs } from '../lib/backoff.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
 import { SystemClock } from '../lib/clock.js';
@@ -27,8 +28,7 @@ import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 
 /** Pause before the next attempt to connect. It doubles with each failure. */
-const MIN_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 1_000;
+const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /** The first failures are not logged, for about a second: the peer may just be restarting. */
 const QUIET_FAILURES = 4;
 /**
@@ -271,7 +271,7 @@ export class Peer {
       }
       line.isConnecting = false;
       this.#changed.notifyAll();
-      await clock.sleep(Math.min(MIN_PAUSE_MS * 2 ** failures, MAX_PAUSE_MS), signal);
+      await clock.sleep(backoffMs(BACKOFF, failures), signal);
     }
   }
 

@@ -6,7 +6,7 @@ import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { TurnScheduler } from '../../src/lib/turn-scheduler.js';
+import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import {
   type AuthApi,
   type Done,

@@ -104,7 +104,8 @@ async function offer(
   const begunAt = performance.now();
   for (; counts.sent < perSecond * seconds; counts.sent++) {
     const dueAt = begunAt + (1000 * counts.sent) / perSecond;
-    if (dueAt > performance.now()) await sleep(dueAt - performance.now());
+    const earlyMs = dueAt - performance.now();
+    if (earlyMs > 0) await sleep(earlyMs);
     const { path, next, isRight } = kinds[counts.sent % kinds.length]!;
     connections[counts.sent % connections.length]!.start(
       path,

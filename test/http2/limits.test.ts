@@ -8,7 +8,7 @@ import { PingPolicy } from '../../src/http2/flood-guard.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { HeaderBlocks } from '../../src/http2/header-blocks.js';
 import { RequestHead } from '../../src/http2/request-headers.js';
-import { MemoryBudget } from '../../src/net/memory-budget.js';
+import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { KVService, WatchService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { ServiceTable, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { heapBytes } from '../api/heap.js';

@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
-import { TURN_MS } from '../../src/lib/turn-scheduler.js';
+import { TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { MemberError } from '../../src/member/errors.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';

@@ -7,8 +7,8 @@ import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/h
 import { MaintenanceMeters, type MemberMeters } from '../../src/member/status/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
-import { ConnectionBudget } from '../../src/net/connection-budget.js';
-import { MemoryBudget } from '../../src/net/memory-budget.js';
+import { ConnectionBudget } from '../../src/admission/connection-budget.js';
+import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { Status } from '../../src/rpc/status.js';
 import { DiskMeters } from '../../src/storage/leveldb/level-disk.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { gzipSync } from 'node:zlib';
-import { MemoryBudget } from '../../src/net/memory-budget.js';
+import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { Status } from '../../src/rpc/status.js';

@@ -12,15 +12,15 @@ import {
   onResponseEnded,
   RequestWithShortNames,
 } from '../../lib/private-fields.js';
-import type { Task } from '../../lib/turn-scheduler.js';
-import type { ChargedConnection } from '../../net/call-memory.js';
-import type { ServedConnection } from '../../net/connection-budget.js';
+import type { Task } from '../../admission/turn-scheduler.js';
+import type { ChargedConnection } from '../../admission/call-memory.js';
+import type { ServedConnection } from '../../admission/connection-budget.js';
 import {
   type ConnectionMemory,
   type Evictable,
   type MemoryBudget,
   STREAM_BYTES,
-} from '../../net/memory-budget.js';
+} from '../../admission/memory-budget.js';
 import { addressOf } from '../../net/peer-address.js';
 
 /**

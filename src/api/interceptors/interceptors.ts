@@ -2,15 +2,7 @@ import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
-import type {
-  CallContext,
-  CallStatus,
-  ServiceTable,
-  StreamHandler,
-  StreamListener,
-  UnaryHandler,
-  UnaryReply,
-} from '../../rpc/handlers.js';
+import { type CallContext, type CallStatus, type ServiceTable, type StreamHandler, type StreamListener, TOO_MANY_REQUESTS, type UnaryHandler, type UnaryReply } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {
@@ -104,7 +96,7 @@ export class Interceptors {
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request));
         const endedAt = clock.now();
-        if (endedAt - begunAt <= expectedMs) return;
+        if (endedAt - begunAt <= expectedMs || failure === TOO_MANY_REQUESTS) return;
         const responseBytes = response?.length ?? 0;
         const times = { begunAt, endedAt, idleMsBefore };
         this.#slowRequests.log({ method, call, request, failure, responseBytes, ...times });

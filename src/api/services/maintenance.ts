@@ -1,7 +1,7 @@
 import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
-import { FairLimit } from '../../lib/usage.js';
+import { CallerTree } from '../../admission/callers.js';
 import {
   ETCD_CLUSTER_VERSION,
   ETCD_VERSION,
@@ -170,10 +170,13 @@ export function snapshotHandler(
   member: Pick<MemberApi, 'openBackup' | 'linearizableRead' | 'recentHealth'>,
   logger: Logger,
 ): StreamHandler {
-  const open = new FairLimit(MAX_SNAPSHOTS);
+  const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
-    if (!open.admits(budget.owner, 1)) throw new StatusError(TOO_MANY_REQUESTS);
-    const usage = open.take(budget.owner, 1);
+    // The last place is kept for a caller who has few.
+    const limit = open.hasLargerRival(budget.owner) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 1;
+    if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
+    const usage = open.at(budget.owner);
+    usage.add(1);
     try {
       const isConfirmed = await catchUp(member, { budget });
       await sendBackup(await member.openBackup(), isConfirmed, send);

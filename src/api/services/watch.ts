@@ -6,7 +6,7 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
-import type { Slice } from '../../lib/turn-scheduler.js';
+import type { Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { WATCH_BYTES } from '../../member/watches/watch.js';

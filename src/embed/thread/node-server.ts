@@ -12,7 +12,7 @@ import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
 import type { MembershipChange } from '../../member/membership/change-reporter.js';
-import { MemoryBudget } from '../../net/memory-budget.js';
+import { MemoryBudget } from '../../admission/memory-budget.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';

@@ -4,13 +4,13 @@ import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import { TRUSTED } from '../../member/api.js';
-import { CallMemory, type ChargedConnection } from '../../net/call-memory.js';
+import { CallMemory, type ChargedConnection } from '../../admission/call-memory.js';
 import {
   CALL_BYTES,
   type ConnectionMemory,
   type MemoryBudget,
   STREAM_BYTES,
-} from '../../net/memory-budget.js';
+} from '../../admission/memory-budget.js';
 import { type CallStatus, type ServerStream, TOO_MANY_REQUESTS } from '../../rpc/handlers.js';
 import { EtcdError, Status } from '../../rpc/status.js';
 import { type ByteSocket, FrameSocket } from '../frames.js';

@@ -14,10 +14,10 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Steps } from '../../kv/steps.js';
 import { EMPTY_BODY } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
-import { MEMBER } from '../../lib/fair-queue.js';
+import { MEMBER } from '../../admission/callers.js';
 import { MAX_UNFLUSHED_BYTES } from '../../lib/limits.js';
 import { LimitedLog } from '../../lib/logger.js';
-import type { TurnScheduler } from '../../lib/turn-scheduler.js';
+import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import type {
   Configuration,
   LogEntry,

@@ -1,10 +1,10 @@
+import type { Leave } from '../../admission/admission.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import { bytesOf, type KeyString } from '../../kv/key.js';
 import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
-import { FairLimit, type Usage } from '../../lib/usage.js';
 import type { RaftNode } from '../../raft/node.js';
 import { LeaseRevokeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { LeaseGrant } from '../../rpc/generated/raftkv.commands.js';
@@ -18,20 +18,18 @@ import {
   type LeaseId,
   type LeaseRenewed,
   type LeaseTimeToLive,
+  leaving,
   promised,
   type Propose,
   type RequestContext,
 } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { MemberError, tooManyRequests } from '../errors.js';
+import { MemberError } from '../errors.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
 /** How often a member looks for expired leases, and repeats requests without a response, in ms. */
 const LEASE_POLL_MS = 100;
-
-/** Maximum number of pending lease requests of a member. */
-export const MAX_WAITING_LEASE_REQUESTS = 50_000;
 
 /** A request for the leader, which measures the time of leases. */
 interface Pending {
@@ -39,7 +37,6 @@ interface Pending {
   /** Clock reading (ms). */
   readonly deadline: number;
   readonly budget: CallBudget;
-  readonly usage: Usage;
   readonly done: Done<number>;
 }
 
@@ -52,7 +49,6 @@ interface Pending {
  */
 export class Leases {
   readonly #pending = new Set<Pending>();
-  readonly #limit = new FairLimit(MAX_WAITING_LEASE_REQUESTS);
   /** Those that must be sent, at the end of this turn of the event loop or in the next step(). */
   #unsent: Pending[] = [];
   #isSendScheduled = false;
@@ -177,25 +173,24 @@ export class Leases {
    */
   #askLeader(request: LeaseTimeRequest, call: RequestContext): Promise<number> {
     const { remainingMs = Infinity, budget = MEMBER_BUDGET } = call;
-    const { clock, consensus, requestTimeoutMs } = this.context;
+    const { clock, consensus, admission, requestTimeoutMs } = this.context;
     if (consensus.isStopped) throw stopped();
-    if (!this.#limit.admits(budget.owner, 1)) throw tooManyRequests('lease requests');
+    const now = clock.now();
+    const deadline = now + Math.min(requestTimeoutMs, remainingMs);
     return promised((done) => {
-      const pending = {
-        request,
-        deadline: clock.now() + Math.min(requestTimeoutMs, remainingMs),
-        budget,
-        usage: this.#limit.take(budget.owner, 1),
-        done,
-      };
-      this.#pending.add(pending);
-      this.#unsent.push(pending);
-      if (this.#isSendScheduled) return;
-      this.#isSendScheduled = true;
-      clock.defer(() => {
-        this.#isSendScheduled = false;
-        this.#send();
-      });
+      const start = (leave: Leave) => this.#add({ request, deadline, budget, done: leaving(leave, done) });
+      admission.lanes.renewals.enter(call, 1, now, start, done);
+    });
+  }
+
+  #add(pending: Pending): void {
+    this.#pending.add(pending);
+    this.#unsent.push(pending);
+    if (this.#isSendScheduled) return;
+    this.#isSendScheduled = true;
+    this.context.clock.defer(() => {
+      this.#isSendScheduled = false;
+      this.#send();
     });
   }
 
@@ -228,7 +223,6 @@ export class Leases {
 
   #end(pending: Pending, error: MemberError | null, ttlSeconds?: number): void {
     if (!this.#pending.delete(pending)) return;
-    pending.usage.release(1);
     pending.done(error, ttlSeconds);
   }
 

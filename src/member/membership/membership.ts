@@ -8,7 +8,7 @@ import type { AdmitArgs } from '../../rpc/generated/raftkv.join.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
 import { type MemberChange, type MembershipApi, promised, type RequestContext } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { MemberError, tooManyRequests } from '../errors.js';
+import { MemberError, OVERLOADED } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import { readChangeRequest } from './received-changes.js';
@@ -74,7 +74,7 @@ export class Membership implements MembershipApi {
     const { clock, requestTimeoutMs, consensus } = this.context;
     const refusal = writeRefusal(consensus, 0, Infinity);
     if (refusal) throw refusal;
-    if (this.pending.size >= MAX_WAITING_REQUESTS) throw tooManyRequests('writes');
+    if (this.pending.size >= MAX_WAITING_REQUESTS) throw OVERLOADED;
     const now = clock.now();
     await promised((done) => {
       const sequence = this.pending.add(done, now + requestTimeoutMs, consensus.term);

@@ -45,7 +45,6 @@ export class PendingProposals {
   /** Failed proposals: rejected, lost or timed out. */
   failed = 0;
   #nextSequence = 1;
-  /** In the order of their sequences, and so, with equal timeouts, of their deadlines. */
   readonly #pending = new SeededMap<number, Pending>();
   #keptBytes = 0;
   /** Commands with a lower sequence may be part of an installed snapshot. */
@@ -149,7 +148,7 @@ export class PendingProposals {
   /** Fails proposals that have timed out. They may still be applied. */
   expire(now: number, currentTerm: number): void {
     for (const [sequence, pending] of this.#pending) {
-      if (pending.deadline > now) break;
+      if (pending.deadline > now) continue;
       const code =
         pending.term === currentTerm ? 'MEMBER_TIMEOUT' : 'MEMBER_TIMEOUT_LEADER_FAILURE';
       this.#end(sequence, pending, new MemberError(code, 'the proposal was not applied in time'));

@@ -1,3 +1,4 @@
+import type { Leave } from '../../admission/admission.js';
 import { oldAuthRevision } from '../../kv/errors.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import type { RangePart, SteppedRange } from '../../kv/range.js';
@@ -6,10 +7,7 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
 import { isSerializableTxn } from '../../kv/txn.js';
 import { asError } from '../../lib/errors.js';
-import { FairQueue } from '../../lib/fair-queue.js';
-import { MAX_WAITING_REQUESTS } from '../../lib/limits.js';
-import type { Slice, Task, TurnScheduler, WorkClass } from '../../lib/turn-scheduler.js';
-import { FairLimit } from '../../lib/usage.js';
+import type { Slice, Task, TurnScheduler, WorkClass } from '../../admission/turn-scheduler.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';
@@ -17,7 +15,7 @@ import { type Done, promised, type RequestContext } from '../api.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
 import type { MemberContext } from '../context.js';
-import { MemberError, tooManyRequests } from '../errors.js';
+import { MemberError } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
@@ -33,7 +31,6 @@ const SLOW_READ_INDEX_MS = 500;
 export class ReadBarrier {
   /** Counters for the metrics. */
   readonly counts = { slow: 0, failed: 0 };
-  readonly #pending = new FairLimit(MAX_WAITING_REQUESTS);
 
   constructor(
     private readonly context: MemberContext,
@@ -42,8 +39,8 @@ export class ReadBarrier {
   ) {}
 
   /** `pass` as a promise. */
-  passed({ budget = MEMBER_BUDGET }: RequestContext = {}): Promise<void> {
-    return promised((done) => this.pass(done, undefined, { budget }));
+  passed({ budget, remainingMs = Infinity }: RequestContext = {}): Promise<void> {
+    return promised((done) => this.pass(done, undefined, budget && { budget, remainingMs }));
   }
 
   /**
@@ -60,36 +57,35 @@ export class ReadBarrier {
     call: RequestContext = {},
     begunAt = this.context.clock.now(),
   ): void {
-    const { clock, requestTimeoutMs, consensus, lastApplied } = this.context;
-    const { owner } = call.budget ?? MEMBER_BUDGET;
-    if (!this.#pending.admits(owner, 1)) return done(tooManyRequests('reads'));
-    const usage = this.#pending.take(owner, 1);
+    const { clock, requestTimeoutMs, consensus, admission, lastApplied } = this.context;
     const deadline = begunAt + requestTimeoutMs;
     call.confirmedAt = Infinity;
-    this.node.readIndex(deadline, (readIndex, confirmedAt = clock.now()) => {
-      call.confirmedAt = confirmedAt;
-      if (readIndex === null) this.counts.failed++;
-      if (confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
-      if (readIndex === null) {
-        usage.release(1);
-        done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
-      } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
-        usage.release(1);
-        done(null);
-      } else {
-        call.appliedAt = Infinity;
-        this.waiters.add({
-          index: readIndex,
-          term: consensus.term,
-          deadline,
-          resume: (end) => {
-            call.appliedAt = clock.now();
-            usage.release(1);
-            done(end === 'applied' ? null : errorOf(end));
-          },
-        });
-      }
-    });
+    const start = (leave: Leave): void =>
+      this.node.readIndex(deadline, (readIndex, confirmedAt = clock.now()) => {
+        call.confirmedAt = confirmedAt;
+        if (confirmedAt - begunAt > SLOW_READ_INDEX_MS) this.counts.slow++;
+        if (readIndex === null) {
+          this.counts.failed++;
+          leave(false);
+          done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
+        } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
+          leave(true);
+          done(null);
+        } else {
+          call.appliedAt = Infinity;
+          this.waiters.add({
+            index: readIndex,
+            term: consensus.term,
+            deadline,
+            resume: (end) => {
+              call.appliedAt = clock.now();
+              leave(end === 'applied');
+              done(end === 'applied' ? null : errorOf(end));
+            },
+          });
+        }
+      });
+    admission.lanes.reads.enter(call, 1, begunAt, start, done);
   }
 }
 
@@ -100,11 +96,12 @@ function errorOf(end: 'late' | 'stopped'): MemberError {
 
 /** Keys that a read goes over before others get their turn. */
 export const STEP_KEYS = 1000;
+/** Only one read at a time goes on beyond this many bytes, as partial results are not charged. */
+const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
 /** A read that is done in steps. */
 interface SteppedRead<T> {
   step(maxKeys: number, slice?: Slice): T | null;
-  readonly readBytes?: number;
   close(): void;
 }
 
@@ -113,7 +110,8 @@ interface SteppedRead<T> {
  * receive the responses.
  */
 export class Queries {
-  readonly #long = new LongReads();
+  /** Reads that have become large. The first one runs, and the others wait for it. */
+  readonly #large: (() => void)[] = [];
 
   constructor(
     private readonly context: MemberContext,
@@ -143,7 +141,7 @@ export class Queries {
       const part = opened(open, kv, done);
       if (part) done(null, part);
     };
-    const begin = (): void => this.#run(call, () => this.applier.read(read));
+    const begin = (): void => this.#run(call, done, () => this.applier.read(read));
     const { clock } = this.context;
     if (request.serializable) {
       clock.defer(begin);
@@ -223,18 +221,25 @@ export class Queries {
   }
 
   #begin(call: RequestContext, workClass: WorkClass, done: Done<KvResult>, open: OpenRead): void {
-    const { owner } = call.budget ?? MEMBER_BUDGET;
-    this.context.scheduler.run(workClass, owner, () => {
+    if (workClass === 'reads') {
+      return this.#run(call, done, () => this.#firstStep(call, workClass, done, open));
+    }
+    this.context.scheduler.run(workClass, (call.budget ?? MEMBER_BUDGET).owner, () => {
       this.#firstStep(call, workClass, done, open);
       return false;
     });
   }
 
-  #run({ budget = MEMBER_BUDGET }: RequestContext, step: () => void): void {
-    this.context.scheduler.run('reads', budget.owner, () => {
-      step();
-      return false;
-    });
+  /** Runs the first step of a list when it is admitted and its turn has come. */
+  #run(call: RequestContext, done: Done<never>, step: () => void): void {
+    const { clock, scheduler, admission } = this.context;
+    const start = (leave: Leave): void =>
+      scheduler.run('reads', (call.budget ?? MEMBER_BUDGET).owner, () => {
+        step();
+        leave(true);
+        return false;
+      });
+    admission.lanes.lists.enter(call, 1, clock.now(), start, done);
   }
 
   /**
@@ -255,10 +260,10 @@ export class Queries {
       const result = read && stepped(read, done);
       if (!read || result === undefined) return;
       if (result && budget.hasRoom(result.body.length)) return done(null, result);
-      if (!result && this.#long.hasPlace(budget) && budget.hasRoom(Infinity)) {
-        return this.#long.enter(budget, (place) =>
-          stepThrough(this.context.scheduler, read, budget, done, place),
-        );
+      const { longLists } = this.context.admission.lanes;
+      if (!result && longLists.canStart(budget.owner) && budget.hasRoom(Infinity)) {
+        const start = (leave: Leave): void => this.#stepThrough(read, budget, done, leave);
+        return longLists.enter(call, 1, this.context.clock.now(), start, done);
       }
       read.close();
       if (result) budget.whenRoom(() => this.#begin(call, workClass, done, open));
@@ -273,19 +278,41 @@ export class Queries {
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
     const { budget = MEMBER_BUDGET } = call;
     if (!budget.hasRoom(Infinity)) return budget.whenRoom(() => this.#beginLong(call, done, open));
-    const begin = (place: ReadPlace): void => {
-      if (budget.isCancelled) return place.leave();
+    const start = (leave: Leave): void => {
       if (!budget.hasRoom(Infinity)) {
-        place.leave();
+        leave(false);
         return this.#beginLong(call, done, open);
       }
       this.applier.read((kv) => {
         const read = opened(open, kv, done);
-        if (read) stepThrough(this.context.scheduler, read, budget, done, place);
-        else place.leave();
+        if (read) this.#stepThrough(read, budget, done, leave);
+        else leave(false);
       });
     };
-    this.#long.enter(budget, (place) => this.#run(call, () => begin(place)));
+    this.context.admission.lanes.longLists.enter(call, 1, this.context.clock.now(), start, done);
+  }
+
+  /** Runs steps until the read ends or its caller has gone away. */
+  #stepThrough(read: SteppedRange, budget: CallBudget, done: Done<KvResult>, leave: Leave): void {
+    const { scheduler } = this.context;
+    const large = this.#large;
+    const resume = (): void => scheduler.defer('reads', budget.owner, step);
+    const step: Task = () => {
+      if (budget.isCancelled) read.close();
+      const result = budget.isCancelled ? undefined : stepped(read, done, scheduler.wholeTurn());
+      if (result === null) {
+        const isNewlyLarge = (read.readBytes ?? 0) > LARGE_READ_BYTES && large[0] !== resume;
+        return !isNewlyLarge || large.push(resume) === 1;
+      }
+      if (large[0] === resume) {
+        large.shift();
+        large.at(0)?.();
+      }
+      leave(true);
+      if (result) done(null, result);
+      return false;
+    };
+    resume();
   }
 }
 
@@ -305,27 +332,12 @@ export function runHash(
   done: Done<KeySpaceHash>,
 ): void {
   const read = opened(() => kv.openHash(revision), kv, done);
-  if (read) stepThrough(scheduler, read, MEMBER_BUDGET, done, { mayGoOn: () => true, leave() {} });
-}
-
-/** Runs steps until the read ends or its caller has gone away. Then leaves its place. */
-function stepThrough<T>(
-  scheduler: TurnScheduler,
-  read: SteppedRead<T>,
-  budget: CallBudget,
-  done: Done<T>,
-  place: ReadPlace,
-): void {
-  const resume = (): void => scheduler.defer('reads', budget.owner, step);
-  const step: Task = () => {
-    if (budget.isCancelled) read.close();
-    const result = budget.isCancelled ? undefined : stepped(read, done, scheduler.wholeTurn());
-    if (result === null) return place.mayGoOn(read.readBytes ?? 0, resume);
-    place.leave();
-    if (result !== undefined) done(null, result);
-    return false;
-  };
-  resume();
+  if (!read) return;
+  scheduler.defer('reads', MEMBER_BUDGET.owner, () => {
+    const result = stepped(read, done, scheduler.wholeTurn());
+    if (result) done(null, result);
+    return result === null;
+  });
 }
 
 /** Null if `open` failed. Then `done` was called with the error. */
@@ -352,83 +364,5 @@ function stepped<T>(read: SteppedRead<T>, done: Done<never>, slice?: Slice): T |
     read.close();
     done(asError(error));
     return undefined;
-  }
-}
-
-/**
- * The most reads with several steps that run at the same time. Each of them holds its partial
- * result in memory.
- */
-export const MAX_LONG_READS = 4;
-/** Only one read at a time goes on beyond this many bytes, as partial results are not charged. */
-const LARGE_READ_BYTES = 16 * 1024 * 1024;
-
-/** The permission to run a read with several steps. */
-export interface ReadPlace {
-  /** Whether a read of this size may do its next step. If not, `resume` is called when it may. */
-  mayGoOn(readBytes: number, resume: () => void): boolean;
-  /** Frees the place. Must be called once. */
-  leave(): void;
-}
-
-/**
- * Limits the long reads that run at the same time. The others wait in a queue. The last place is
- * kept for a connection that has no other.
- */
-export class LongReads {
-  /** The connection of each read that has one of the other places. */
-  readonly #open: number[] = [];
-  #isLastFree = true;
-  /** The first one runs. The others wait. */
-  readonly #large: { readonly place: ReadPlace; readonly resume: () => void }[] = [];
-  readonly #waiting = new FairQueue<{
-    readonly budget: CallBudget;
-    readonly begin: (place: ReadPlace) => void;
-  }>();
-
-  hasPlace({ owner }: CallBudget): boolean {
-    return this.#hasOtherPlace || (this.#isLastFree && !this.#open.includes(owner[2]));
-  }
-
-  /** Calls `begin` when a place is free, unless the call was cancelled while it waited. */
-  enter(budget: CallBudget, begin: (place: ReadPlace) => void): void {
-    if (this.hasPlace(budget)) begin(this.#take(budget));
-    else this.#waiting.push(budget.owner, { budget, begin });
-  }
-
-  get #hasOtherPlace(): boolean {
-    return this.#open.length < MAX_LONG_READS - 1;
-  }
-
-  #take({ owner: [, , connection] }: CallBudget): ReadPlace {
-    const isLast = !this.#hasOtherPlace;
-    if (isLast) this.#isLastFree = false;
-    else this.#open.push(connection);
-    const place: ReadPlace = {
-      mayGoOn: (readBytes, resume) => {
-        const isNewlyLarge = readBytes > LARGE_READ_BYTES && this.#large[0]?.place !== place;
-        return !isNewlyLarge || this.#large.push({ place, resume }) === 1;
-      },
-      leave: () => {
-        if (this.#large[0]?.place === place) {
-          this.#large.shift();
-          this.#large.at(0)?.resume();
-        }
-        if (isLast) this.#isLastFree = true;
-        else this.#open.splice(this.#open.indexOf(connection), 1);
-        this.#beginNext();
-      },
-    };
-    return place;
-  }
-
-  #beginNext(): void {
-    while (this.#hasOtherPlace) {
-      const next = this.#waiting.shift();
-      if (next === undefined) return;
-      if (next.budget.isCancelled) continue;
-      this.#waiting.charge(1);
-      next.begin(this.#take(next.budget));
-    }
   }
 }

@@ -1,135 +1,50 @@
 import type { Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
-import type { Owner } from '../../lib/fair-queue.js';
+import { MAX_WEIGHT } from '../../admission/admission.js';
+import { CommandKind } from '../../kv/commands.js';
 import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../lib/limits.js';
-import { FairLimit } from '../../lib/usage.js';
-import type { Done } from '../api.js';
+import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
-import { MemberError, tooManyRequests } from '../errors.js';
 
-/**
- * What the pending writes of a member may cost together. A write that costs at most `small` is
- * neither counted nor refused because of others: the number of writes is limited.
- */
-const LIMITS = [
-  { of: 'copiedBytes', small: 16 * 1024, most: 128 * 1024 * 1024, text: 'bytes to copy' },
-  { of: 'readBytes', small: 64 * 1024, most: 1024 * 1024 * 1024, text: 'bytes to read' },
-  { of: 'visitedKeys', small: 1000, most: 10_000_000, text: 'keys to visit' },
-] as const;
+/** Each of these costs fills the lane of writes. */
+const FULL_COPIED_BYTES = 128 * 1024 * 1024;
+const FULL_READ_BYTES = 1024 * 1024 * 1024;
+const FULL_VISITED_KEYS = 10_000_000;
 
-/** If more committed entries wait to be applied, new writes are rejected, as in etcd. */
-const MAX_APPLY_GAP = 5000;
-/** A request counts with its size between these, so that one limit covers number and bytes. */
-const MIN_WRITE_BYTES = Math.ceil(MAX_WAITING_BYTES / MAX_WAITING_REQUESTS);
-const MAX_WRITE_BYTES = MAX_WAITING_BYTES / 16;
+const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
 
-export const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
-
-/** How far the log of this member reaches, and how far it is applied. */
-interface Progress {
-  readonly log: { readonly lastIndex: number };
-  readonly commitIndex: number;
-  readonly lastApplied: number;
+/** What a write costs beyond the size of its request. */
+export function estimateCost(kv: KvReader, write: Write | undefined, caller: Credentials | null): WriteCost {
+  if (!write) return NO_COST;
+  const cost = kv.costOf(write);
+  if (cost.refusal === null && weighWrite(0, cost) === 1) return cost;
+  // The cost would reveal the size of keys. Only applying the write can deny it, because this
+  // member may lag.
+  return isPermitted(kv, write, caller) ? cost : NO_COST;
 }
 
-/**
- * Limits the pending writes and what they cost, before they enter the log. The limits refuse those
- * who have most pending, before the limits of consensus would refuse anybody.
- *
- * Invariant: `#costs` has the large costs of the writes that wait for their outcome and of those in
- * `#unsettled`. Each cost is taken once and released once.
- */
-export class WriteCosts {
-  readonly #requests = new FairLimit(MAX_WAITING_BYTES);
-  readonly #costs = LIMITS.map((one) => ({ ...one, limit: new FairLimit(one.most) }));
-  /** Writes that have ended without an outcome, with the last index of the log at that time. */
-  readonly #unsettled: { readonly releases: (() => void)[]; readonly index: number }[] = [];
-
-  constructor(private readonly progress: Progress) {}
-
-  /** @returns what the write costs, or why it is refused */
-  check(kv: KvReader, write: Write, caller: Credentials | null): WriteCost | KvError {
-    // The hot path: a plain put.
-    if ('ignoreValue' in write && !write.ignoreValue) return NO_COST;
-    const cost = kv.costOf(write);
-    if (cost.refusal === null && isSmall(cost)) return cost;
-    // The cost would reveal the size of keys. Only applying the write can deny it: this member may
-    // lag.
-    if (!isPermitted(kv, write, caller)) return NO_COST;
-    return cost.refusal ?? cost;
-  }
-
-  /** Why the write must not be added to the pending ones; null: it may. */
-  refusalOf(owner: Owner, requestBytes: number, cost: WriteCost): MemberError | null {
-    const { commitIndex, lastApplied } = this.progress;
-    if (commitIndex - lastApplied > MAX_APPLY_GAP && !this.#requests.usage.hasLargerRival(owner)) {
-      return tooManyRequests('committed entries');
-    }
-    if (!this.#requests.admits(owner, countedBytes(requestBytes))) return tooManyRequests('writes');
-    if (cost === NO_COST) return null;
-    this.#settle();
-    const exceeded = this.#costs.find(
-      ({ of, small, limit }) => cost[of] > small && !limit.admits(owner, cost[of]),
-    );
-    return exceeded ? tooManyRequests(exceeded.text) : null;
-  }
-
-  /** Whether the user has no more than one large write. Without users, whether the host has. */
-  hasLittlePending([user, host]: Owner): boolean {
-    const ofUser = this.#requests.usage.parts.get(user);
-    const own = user === '' ? ofUser?.parts.get(host) : ofUser;
-    return (own?.amount ?? 0) <= MAX_WRITE_BYTES;
-  }
-
-  /**
-   * Counts a write. The returned callback must be called instead of `done`. A write that has timed
-   * out is still in the log, so its cost counts until the log is applied.
-   */
-  charge<T>(owner: Owner, requestBytes: number, cost: WriteCost, done: Done<T>): Done<T> {
-    const bytes = countedBytes(requestBytes);
-    const usage = this.#requests.take(owner, bytes);
-    const counted = cost === NO_COST || isSmall(cost) ? done : this.#chargeCost(owner, cost, done);
-    return (error, result) => {
-      usage.release(bytes);
-      counted(error, result);
-    };
-  }
-
-  #chargeCost<T>(owner: Owner, cost: WriteCost, done: Done<T>): Done<T> {
-    const releases = this.#costs
-      .filter(({ of, small }) => cost[of] > small)
-      .map(({ of, limit }) => {
-        const usage = limit.take(owner, cost[of]);
-        return () => usage.release(cost[of]);
-      });
-    return (error, result) => {
-      if (error instanceof MemberError) {
-        this.#unsettled.push({ releases, index: this.progress.log.lastIndex });
-      } else {
-        for (const release of releases) release();
-      }
-      done(error, result);
-    };
-  }
-
-  #settle(): void {
-    const { log, lastApplied } = this.progress;
-    // A new leader may have shortened the log.
-    const isApplied = (index: number) => Math.min(index, log.lastIndex) <= lastApplied;
-    const first = this.#unsettled.findIndex(({ index }) => !isApplied(index));
-    for (const { releases } of this.#unsettled.splice(0, first < 0 ? Infinity : first)) {
-      for (const release of releases) release();
-    }
-  }
+/** The weight of a write for admission control. */
+export function weighWrite(requestBytes: number, cost: WriteCost): number {
+  const part = Math.max(
+    cost.copiedBytes / FULL_COPIED_BYTES,
+    cost.readBytes / FULL_READ_BYTES,
+    cost.visitedKeys / FULL_VISITED_KEYS,
+  );
+  const bySize = (requestBytes * MAX_WAITING_REQUESTS) / MAX_WAITING_BYTES;
+  return Math.ceil(Math.max(1, bySize, part * MAX_WEIGHT));
 }
 
-function countedBytes(requestBytes: number): number {
-  return Math.min(Math.max(requestBytes, MIN_WRITE_BYTES), MAX_WRITE_BYTES);
+/** Whether a write must not wait behind puts. A lock is released by deleting its key. */
+export function isUrgent(kind: CommandKind, write: Write | undefined): boolean {
+  if (!write) return kind !== CommandKind.put && kind !== CommandKind.leaseGrant;
+  if ('compare' in write) return !write.success.some(isOrdinary) && !write.failure.some(isOrdinary);
+  return 'rangeEnd' in write && write.rangeEnd === '';
 }
 
-function isSmall(cost: WriteCost): boolean {
-  return LIMITS.every(({ of, small }) => cost[of] <= small);
+function isOrdinary({ request }: RequestOp): boolean {
+  if (request?.case === 'requestRange') return false;
+  return !request || !isUrgent(CommandKind.txn, request.value);
 }
 
 function isPermitted(kv: KvReader, write: Write, caller: Credentials | null): boolean {

@@ -66,6 +66,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Writes that were rejected, lost or timed out. */
     failedProposals: proposer.failedCount,
     readIndexes: barrier.counts,
+    admission: context.admission,
     keys: kv.liveKeys,
     /** -1 before the first compaction. */
     compactRevision: kv.compactRevision,

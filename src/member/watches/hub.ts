@@ -4,9 +4,10 @@ import type { Steps } from '../../kv/steps.js';
 import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
-import { FairQueue, MEMBER } from '../../lib/fair-queue.js';
+import { MEMBER } from '../../admission/callers.js';
+import { FairQueue } from '../../admission/fair-queue.js';
 import type { Random } from '../../lib/random.js';
-import { ENDLESS, type Slice } from '../../lib/turn-scheduler.js';
+import { ENDLESS, type Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
 import { MemberError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
@@ -148,7 +149,7 @@ export class WatchHub {
     this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
-    if (this.#unsynced.size === 0 && this.#queue.size > 0) this.#queue = new FairQueue();
+    if (this.#unsynced.size === 0 && this.#queue.amount > 0) this.#queue = new FairQueue();
     this.mayHaveWork.notifyAll();
   }
 

@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { Gateway, type GatewayOptions } from '../../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../../src/api/http/routes.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
-import { MemoryBudget } from '../../../src/net/memory-budget.js';
+import { MemoryBudget } from '../../../src/admission/memory-budget.js';
 import { CallMeters } from '../../../src/rpc/call-meters.js';
 import { KVService, WatchResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import type {

@@ -1,7 +1,9 @@
+import { type Clock, SystemClock } from '../lib/clock.js';
+import { CallerTree } from './callers.js';
 import type { Socket } from 'node:net';
 import { wrappedSocketOf } from '../lib/private-fields.js';
 import type { ConnectionMemory } from './memory-budget.js';
-import { remoteAddressOf } from './peer-address.js';
+import { remoteAddressOf } from '../net/peer-address.js';
 
 /** The first bytes, the handshakes and the login of an honest client may take this long. */
 const GRACE_MS = 2_000;
@@ -22,57 +24,25 @@ export interface ServedConnection {
 interface Place {
   readonly socket: Socket;
   readonly acceptedAt: number;
-  /** Its groups: the user, which is null until it has authenticated, and the host. */
-  path: readonly [user: string | null, host: unknown];
+  readonly host: unknown;
+  /** Null until the client has authenticated. */
+  user: string | null;
   connection: ServedConnection | null;
 }
 
-/** The connections of all users, of one, or of a host. Each operation takes constant time. */
-class Group {
+/** The connections of all users, of one, or of a host. */
+class Group extends CallerTree {
   /** The oldest first, unless `longestIdle` has rotated them. */
   readonly places = new Set<Place>();
-  readonly #parts = new Map<unknown, Group>();
-  readonly #partsBySize = new Map<number, Set<Group>>();
-  #largestSize = 0;
-
-  get size(): number {
-    return this.places.size;
-  }
 
   get first(): Place | undefined {
     return this.places.values().next().value;
   }
 
-  /** Its largest part. Itself if it has none. */
-  get largest(): Group {
-    return this.#partsBySize.get(this.#largestSize)?.values().next().value ?? this;
-  }
-
-  part(name: unknown): Group {
-    return this.#parts.get(name) ?? new Group();
-  }
-
-  change(change: 'add' | 'delete', place: Place, path: readonly unknown[]): void {
-    this.places[change](place);
-    if (path.length === 0) return;
-    const part = this.part(path[0]);
-    const before = this.#partsBySize.get(part.size);
-    if (before?.delete(part) && before.size === 0) this.#partsBySize.delete(part.size);
-    part.change(change, place, path.slice(1));
-    if (part.size === 0) {
-      this.#parts.delete(path[0]);
-    } else {
-      this.#parts.set(path[0], part);
-      this.#partsBySize.set(part.size, (this.#partsBySize.get(part.size) ?? new Set()).add(part));
-    }
-    if (part.size > this.#largestSize || !this.#partsBySize.has(this.#largestSize)) {
-      this.#largestSize = part.size;
-    }
-  }
-
   /** Compares a sample, and other ones next time. Only those of a host that has most of them. */
   longestIdle(except?: Place): Place | undefined {
-    const { places } = 2 * this.largest.size > this.size ? this.largest : this;
+    const host = this.largestPart();
+    const { places } = host && 2 * host.amount > this.amount ? host : this;
     let [longest, since]: [Place | undefined, number] = [undefined, Infinity];
     let left = Math.min(SAMPLE_SIZE, places.size);
     for (const place of places) {
@@ -101,7 +71,7 @@ export class ConnectionBudget {
   readonly #strangers = new Group();
   readonly #users = new Group();
 
-  constructor(readonly limit: number) {}
+  constructor(readonly limit: number, private readonly clock: Clock = new SystemClock()) {}
 
   /** Returns whether the connection may stay open. If so, call `release` when it has closed. */
   take(socket: Socket): boolean {
@@ -110,8 +80,8 @@ export class ConnectionBudget {
       return false;
     }
     this.open++;
-    const path = [null, remoteAddressOf(socket)] as const;
-    this.#change('add', { socket, acceptedAt: performance.now(), path, connection: null });
+    const host = remoteAddressOf(socket);
+    this.#change('add', { socket, acceptedAt: this.clock.now(), host, user: null, connection: null });
     return true;
   }
 
@@ -136,29 +106,29 @@ export class ConnectionBudget {
    */
   #unused(): Place | undefined {
     const oldest = this.#strangers.first;
-    if (oldest && performance.now() - oldest.acceptedAt >= GRACE_MS) return oldest;
-    const isFlood = this.#strangers.size > Math.ceil(this.limit / 2);
-    const idle = isFlood ? undefined : this.#users.largest.longestIdle();
-    return idle ?? this.#strangers.largest.first;
+    if (oldest && this.clock.now() - oldest.acceptedAt >= GRACE_MS) return oldest;
+    const isFlood = this.#strangers.amount > Math.ceil(this.limit / 2);
+    const idle = isFlood ? undefined : this.#users.largestPart()?.longestIdle();
+    return idle ?? this.#strangers.largest()?.first;
   }
 
   #onUser(place: Place, { memory }: ServedConnection): void {
     if (!this.#places.has(place.socket)) return;
     this.#change('delete', place);
-    place.path = [memory.owner[0], place.path[1]];
+    place.user = memory.owner[0];
     this.#change('add', place);
-    if (this.#users.size <= Math.ceil((1 - ENTRANCE_PART) * this.limit)) return;
+    if (this.#users.amount <= Math.ceil((1 - ENTRANCE_PART) * this.limit)) return;
     const victim = this.#victimFor(place);
     if (victim === place) this.refused++;
     this.#close(victim);
   }
 
   #victimFor(place: Place): Place | undefined {
-    const { largest } = this.#users;
-    const own = this.#users.part(place.path[0]);
-    const user = largest.size > 2 * own.size ? largest : own;
-    const hasRival = user !== own || own.largest.size > 2 * own.part(place.path[1]).size;
-    return user.longestIdle(place) ?? (hasRival ? user.largest.first : place);
+    const own = this.#users.at([place.user]);
+    const largest = this.#users.largestPart() ?? own;
+    const user = largest.amount > 2 * own.amount ? largest : own;
+    const hasRival = this.#users.hasLargerRival([place.user, place.host]);
+    return user.longestIdle(place) ?? (hasRival ? user.largest()?.first : place);
   }
 
   #close(place: Place | undefined): boolean {
@@ -172,10 +142,12 @@ export class ConnectionBudget {
   }
 
   #change(change: 'add' | 'delete', place: Place): void {
-    const [user, host] = place.path;
+    const { user, host } = place;
     if (change === 'add') this.#places.set(place.socket, place);
     else this.#places.delete(place.socket);
-    if (user === null) this.#strangers.change(change, place, [host]);
-    else this.#users.change(change, place, place.path);
+    const leaf = user === null ? this.#strangers.at([host]) : this.#users.at([user, host]);
+    for (let group: Group | null = leaf; group; group = group.whole) group.places[change](place);
+    if (change === 'add') leaf.add(1);
+    else leaf.release(1);
   }
 }

@@ -1,14 +1,5 @@
-import { Fifo } from './fifo.js';
-
-/**
- * For whom work is done or memory is held. Fairness compares users first, then the hosts of a user,
- * then the connections of a host. The user is null until the client has authenticated, and empty if
- * it need not.
- */
-export type Owner = readonly [user: string | null, host: string, connection: number];
-
-/** The owner of what a member does for itself. */
-export const MEMBER: Owner = ['', 'member', 0];
+import { Fifo } from '../lib/fifo.js';
+import { CallerTree } from './callers.js';
 
 /** The most rounds that a group loses for one item. A pause of the process is not its fault. */
 const MAX_ROUNDS = 50;
@@ -22,16 +13,13 @@ const STRANGER_COST = 4;
  *
  * Invariant: each group is in one of `#current`, `#new`, `#old`. Only `#current` may be empty.
  */
-export class FairQueue<T> {
-  size = 0;
+export class FairQueue<T> extends CallerTree {
   readonly #items = new Fifo<T>();
-  readonly #groups = new Map<unknown, FairQueue<T>>();
-  readonly #new = new Fifo<FairQueue<T>>();
-  readonly #old = new Fifo<FairQueue<T>>();
-  #current: FairQueue<T> | undefined;
+  readonly #new = new Fifo<this>();
+  readonly #old = new Fifo<this>();
+  #current: this | undefined;
   #isNewNext = true;
-  /** As a group: its name, and the turns that it has used in advance. */
-  #name: unknown;
+  /** As a group: the turns that it has used in advance. */
   #usedTurns = 0;
 
   /**
@@ -39,13 +27,11 @@ export class FairQueue<T> {
    * @param isNew false: the item has waited here before, so its groups do not count as new
    */
   push(path: readonly unknown[], item: T, isNew = true, level = 0): void {
-    this.size++;
+    this.amount++;
     if (level === path.length) return this.#items.push(item);
-    let group = this.#groups.get(path[level]);
+    let group = this.parts.get(path[level]);
     if (!group) {
-      group = new FairQueue();
-      group.#name = path[level];
-      this.#groups.set(group.#name, group);
+      group = this.addPart(path[level]);
       (isNew ? this.#new : this.#old).push(group);
     }
     group.push(path, item, isNew, level + 1);
@@ -53,24 +39,31 @@ export class FairQueue<T> {
 
   /** The groups of the item keep their turn until `charge` has used it up. */
   shift(): T | undefined {
-    if (this.size === 0) return undefined;
-    this.size--;
+    if (this.amount === 0) return undefined;
+    this.amount--;
     return this.#items.length > 0 ? this.#items.shift() : this.#nextGroup().shift();
+  }
+
+  /** Estimates how many items would be shifted before a new one with this path. */
+  turnsBefore(path: readonly unknown[], level = 0): number {
+    if (level === path.length) return this.amount;
+    const own = this.parts.get(path[level])?.turnsBefore(path, level + 1) ?? 0;
+    return Math.min(this.amount, own * this.parts.size);
   }
 
   /** Records what the last item of `shift` has cost. */
   charge(turns: number): void {
     for (let group = this.#current; group; group = group.#current) {
-      const cost = group.#name === null ? STRANGER_COST * turns : turns;
+      const cost = group.name === null ? STRANGER_COST * turns : turns;
       group.#usedTurns += Math.min(cost, MAX_ROUNDS);
     }
   }
 
-  #nextGroup(): FairQueue<T> {
+  #nextGroup(): this {
     for (;;) {
       const group = this.#current;
-      if (group?.size === 0) {
-        this.#groups.delete(group.#name);
+      if (group?.amount === 0) {
+        this.parts.delete(group.name);
       } else if (group) {
         if (group.#usedTurns < 1) return group;
         group.#usedTurns--;

@@ -1,6 +1,7 @@
-import type { Clock } from './clock.js';
-import { asError } from './errors.js';
-import { FairQueue, type Owner } from './fair-queue.js';
+import type { Clock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { type Owner } from './callers.js';
+import { FairQueue } from './fair-queue.js';
 
 /** How long tasks run before the event loop continues with timers, disks and sockets. */
 export const TURN_MS = 10;
@@ -38,18 +39,17 @@ class Deadline implements Slice {
   }
 }
 
-class Lane extends FairQueue<{ readonly owner: Owner; readonly task: Task }> {
+class Lane {
+  readonly queue = new FairQueue<{ readonly owner: Owner; readonly task: Task }>();
   isRunning = false;
   #untimed = 0;
 
   /** @param tasksPerReading one of so many tasks that run at once is timed, and counts for all */
-  constructor(readonly tasksPerReading = 1) {
-    super();
-  }
+  constructor(readonly tasksPerReading = 1) {}
 
   /** Whether the next task may run at once, without a reading of the clock. */
   skipsReading(): boolean {
-    if (this.size > 0 || this.isRunning) return false;
+    if (this.queue.amount > 0 || this.isRunning) return false;
     this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
     return this.#untimed > 0;
   }
@@ -85,7 +85,7 @@ export class TurnScheduler implements Slice {
    */
   #spentMs = 0;
 
-  constructor(private readonly clock: Pick<Clock, 'now' | 'defer'>) {}
+  constructor(readonly clock: Clock) {}
 
   get isOver(): boolean {
     return this.#sliceEnd !== null && this.clock.now() >= this.#sliceEnd;
@@ -105,9 +105,9 @@ export class TurnScheduler implements Slice {
     }
     const now = this.clock.now();
     const end = this.#sliceEnd ?? this.#turnEnd ?? now + TURN_MS - this.#spentMs;
-    const mustWait = now >= end || lane.isRunning || lane.size > 0;
+    const mustWait = now >= end || lane.isRunning || lane.queue.amount > 0;
     const hasWorkLeft = mustWait || this.#runSlice(lane, task, end);
-    if (hasWorkLeft) lane.push(owner, { owner, task });
+    if (hasWorkLeft) lane.queue.push(owner, { owner, task });
     if (this.#turnEnd !== null) return;
     if (this.#sliceEnd === null) this.#spentMs += lane.tasksPerReading * (this.clock.now() - now);
     if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
@@ -116,7 +116,7 @@ export class TurnScheduler implements Slice {
   /** Like `run`, but never calls `task` before it returns. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
     this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
-    this.#lanes[workClass].push(owner, { owner, task });
+    this.#lanes[workClass].queue.push(owner, { owner, task });
   }
 
   /** Runs a generator as a task. Resolves to its result, or rejects with its error. */
@@ -144,7 +144,7 @@ export class TurnScheduler implements Slice {
   readonly #nextTurn = (): void => {
     this.#turnEnd = null;
     this.#spentMs = 0;
-    const waiting = this.#inOrder.filter(({ size }) => size > 0);
+    const waiting = this.#inOrder.filter(({ queue }) => queue.amount > 0);
     for (const [place, lane] of waiting.entries()) {
       const now = this.clock.now();
       const leftMs = this.#openTurn(now + TURN_MS) - now;
@@ -157,13 +157,13 @@ export class TurnScheduler implements Slice {
    * are in different turns also on a simulated clock, which stands still meanwhile.
    */
   #runLane(lane: Lane, now: number, end: number): void {
-    for (let next = lane.shift(); next; next = now < end ? lane.shift() : undefined) {
+    for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {
       const begunAt = now;
-      const sliceEnd = lane.size > 0 ? Math.min(end, now + SLICE_MS) : end;
+      const sliceEnd = lane.queue.amount > 0 ? Math.min(end, now + SLICE_MS) : end;
       const hasWorkLeft = this.#runSlice(lane, next.task, sliceEnd);
       now = this.clock.now();
-      lane.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
-      if (hasWorkLeft) return lane.push(next.owner, next);
+      lane.queue.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
+      if (hasWorkLeft) return lane.queue.push(next.owner, next);
     }
   }
 

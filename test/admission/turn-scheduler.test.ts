@@ -1,12 +1,12 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MEMBER, type Owner } from '../../src/lib/fair-queue.js';
+import { MEMBER, type Owner } from '../../src/admission/callers.js';
 import {
   GETS_PER_READING,
   TURN_MS,
   TurnScheduler,
   type WorkClass,
-} from '../../src/lib/turn-scheduler.js';
+} from '../../src/admission/turn-scheduler.js';
 
 /** A scheduler whose turns and clock the test runs. */
 function start() {

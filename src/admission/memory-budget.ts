@@ -1,9 +1,9 @@
-import { SystemClock } from '../lib/clock.js';
-import { FairQueue, MEMBER, type Owner } from '../lib/fair-queue.js';
+import { every, SystemClock } from '../lib/clock.js';
+import { CallerTree, MEMBER, type Owner } from './callers.js';
+import { FairQueue } from './fair-queue.js';
 import { LimitedLog, type Logger, shortText, silentLogger } from '../lib/logger.js';
-import { type Task, TurnScheduler, type WorkClass } from '../lib/turn-scheduler.js';
-import { Usage } from '../lib/usage.js';
-import { withoutPort } from './peer-address.js';
+import { type Task, TurnScheduler, type WorkClass } from './turn-scheduler.js';
+import { withoutPort } from '../net/peer-address.js';
 
 const MIB = 1024 * 1024;
 
@@ -95,7 +95,7 @@ export class MemoryBudget {
   /** How often a client was evicted. */
   evictions = 0;
   /** The `heldBytes` of all connections, by owner. */
-  readonly held = new Usage();
+  readonly held = new CallerTree();
   /** The sum of their `reservedBytes`. */
   reservedBytes = 0;
   /** By the last part of their owner. */
@@ -108,8 +108,8 @@ export class MemoryBudget {
   #needsSearch = false;
   /** Alternates, so that a new waiter passes a backlog, and none starves. */
   #isBacklogFirst = false;
-  #checking: NodeJS.Timeout | null = null;
-  /** Monotonic time in ms. */
+  #stopChecking: (() => void) | null = null;
+  /** Clock reading (ms). */
   #checkedAt = 0;
   readonly #isAuthEnabled: () => boolean;
   readonly #log: LimitedLog;
@@ -174,7 +174,7 @@ export class MemoryBudget {
   }
 
   get #hasWaiters(): boolean {
-    return this.#waiters.size > 0 || this.#passed !== null;
+    return this.#waiters.amount > 0 || this.#passed !== null;
   }
 
   readonly #searchWaiters: Task = () => {
@@ -225,8 +225,8 @@ export class MemoryBudget {
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
-    const spared = new Set<Usage>();
-    for (let usage: Usage | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
+    const spared = new Set<CallerTree>();
+    for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
     const areStrangersFirst = this.strangerBytes > LOGIN_PART * this.limitBytes;
     const among = areStrangersFirst ? this.held.parts.get(null) : this.held;
     const largest = among?.largest((part) => part.amount === sparedBytes && spared.has(part));
@@ -234,20 +234,20 @@ export class MemoryBudget {
   }
 
   #startChecking(): void {
-    if (this.#checking) return;
-    this.#checkedAt = performance.now();
-    this.#checking = setInterval(() => this.#checkReaders(), CHECK_INTERVAL_MS).unref();
+    if (this.#stopChecking) return;
+    const { clock } = this.scheduler;
+    this.#checkedAt = clock.now();
+    this.#stopChecking = every(clock, CHECK_INTERVAL_MS, () => this.#checkReaders(clock.now()));
   }
 
-  #checkReaders(): void {
+  #checkReaders(now: number): void {
     const hasWaiters = this.#hasWaiters;
-    if (!hasWaiters && this.bytes <= this.limitBytes && this.#checking) {
-      clearInterval(this.#checking);
-      this.#checking = null;
+    if (!hasWaiters && this.bytes <= this.limitBytes) {
+      this.#stopChecking?.();
+      this.#stopChecking = null;
       return;
     }
     this.wake();
-    const now = performance.now();
     // While this process is stalled, no client can read.
     const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
     this.#checkedAt = now;
@@ -268,16 +268,16 @@ export class MemoryBudget {
     readers: readonly ConnectionMemory[],
     isEnough: () => boolean,
   ): void {
-    const unread = new Usage();
-    for (const { owner, reservedBytes } of readers) unread.of(owner).add(reservedBytes);
-    const evictable = new Usage();
-    for (const { owner, reservedBytes } of slow) evictable.of(owner).add(reservedBytes);
+    const unread = new CallerTree();
+    for (const { owner, reservedBytes } of readers) unread.at(owner).add(reservedBytes);
+    const evictable = new CallerTree();
+    for (const { owner, reservedBytes } of slow) evictable.at(owner).add(reservedBytes);
     while (!isEnough()) {
       const user = this.#connections.get(unread.largest()?.name)?.owner[0];
       const next = evictable.parts.get(user)?.largest();
       const memory = this.#connections.get(next?.name);
       if (!next || !memory) return;
-      unread.of(memory.owner).add(-next.amount);
+      unread.at(memory.owner).add(-next.amount);
       next.add(-next.amount);
       this.#record(memory, 'it does not read its responses');
       memory.evict();
@@ -300,12 +300,12 @@ export class MemoryBudget {
 
 /** What one connection holds. After `close` it ignores all changes. Hot: each call is charged. */
 export class ConnectionMemory {
-  usage: Usage;
+  usage: CallerTree;
   /** Unread responses that count against the reserve for large ones. */
   reservedBytes = 0;
-  /** Monotonic time in ms from which the client counts as a slow reader. */
+  /** Clock reading (ms) from which the client counts as a slow reader. */
   readBy = 0;
-  /** Monotonic time in ms from which the client counts as one that reads nothing. */
+  /** Clock reading (ms) from which the client counts as one that reads nothing. */
   resumeBy = 0;
   isClosed = false;
   /** Called when the connection has got its user. May evict it. */
@@ -318,7 +318,7 @@ export class ConnectionMemory {
     readonly connection: Evictable,
     public owner: Owner,
   ) {
-    this.usage = budget.held.of(owner);
+    this.usage = budget.held.at(owner);
   }
 
   /** All that is charged, except `reservedBytes`. */
@@ -358,7 +358,7 @@ export class ConnectionMemory {
     this.#change(-heldBytes, 0);
     this.usage.remove();
     this.owner = [user, owner[1], owner[2]];
-    this.usage = this.budget.held.of(this.owner);
+    this.usage = this.budget.held.at(this.owner);
     this.#change(heldBytes, 0);
     this.onUser?.();
   }
@@ -429,12 +429,12 @@ export class ConnectionMemory {
   onRead(bytes: number): void {
     if (this.reservedBytes === 0) return;
     this.allowTime((MAX_READ_MS * bytes) / this.reservedBytes);
-    this.resumeBy = performance.now() + MAX_READ_PAUSE_MS;
+    this.resumeBy = this.budget.scheduler.clock.now() + MAX_READ_PAUSE_MS;
   }
 
   /** Gives the client more time to read, for example because the member has kept it waiting. */
   allowTime(ms: number): void {
-    const now = performance.now();
+    const now = this.budget.scheduler.clock.now();
     this.readBy = Math.min(this.readBy + ms, now + READ_GRACE_MS);
     this.resumeBy = Math.min(this.resumeBy + ms, now + MAX_READ_PAUSE_MS);
   }

@@ -1,4 +1,4 @@
-import type { Owner } from '../lib/fair-queue.js';
+import type { Owner } from './callers.js';
 import { Revocable } from '../lib/revocable.js';
 import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js';
 

@@ -1,0 +1,285 @@
+import type { Clock } from '../lib/clock.js';
+import { MAX_WAITING_REQUESTS } from '../lib/limits.js';
+import { CallerTree, MEMBER, type Owner } from './callers.js';
+import { FairQueue } from './fair-queue.js';
+import type { Task, TurnScheduler } from './turn-scheduler.js';
+
+/** The weight that can run in a lane, and that can wait for it. A small request weighs 1. */
+export const MAX_WEIGHT = MAX_WAITING_REQUESTS / 2;
+
+/**
+ * The kinds of requests, with the weight that can run at once. Each kind has its own lane, so a
+ * flood of puts or lists does not delay what keeps leases, locks and the cluster alive.
+ */
+export const CAPACITIES = {
+  writes: MAX_WEIGHT,
+  /** Revocations, releases of locks, compactions and administration. */
+  urgentWrites: MAX_WEIGHT / 8,
+  renewals: MAX_WEIGHT,
+  /** Linearizable reads, until the leader is confirmed. */
+  reads: MAX_WEIGHT,
+  /** Reads of ranges, until their first step. */
+  lists: 16,
+  /** Reads with several steps. Each holds its partial result in memory. */
+  longLists: 3,
+} as const;
+
+export type RequestKind = keyof typeof CAPACITIES;
+
+/** How long running requests may delay each other before further ones wait in the queue. */
+const TARGET_DELAY_MS = 250;
+/** The window does not shrink below this weight. */
+const MIN_WINDOW = 16;
+/** A connection that has nothing else in a lane may exceed its limits by this factor. */
+const RESERVE_FACTOR = 4 / 3;
+/** After a refusal, a lane refuses on arrival for this time. */
+const SHEDDING_MS = 1_000;
+/** How long refusals are reported. */
+const REPORT_MS = 30_000;
+
+/** What admission needs of a call. The member's own calls have no budget, and never wait. */
+export interface AdmittedCall {
+  readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
+  readonly remainingMs?: number;
+}
+
+/** Must be called once when a request has ended. `isDone` is false if it has failed. */
+export type Leave = (isDone: boolean) => void;
+
+export interface AdmissionOptions {
+  readonly clock: Clock;
+  readonly scheduler: TurnScheduler;
+  readonly requestTimeoutMs: number;
+  /** The errors for a request that is refused, and for one whose deadline passes in the queue. */
+  readonly refusal: Error;
+  readonly timeout: Error;
+}
+
+/** Decides whether a request starts, waits or is refused. See docs/decisions/0060. */
+export class Admission {
+  readonly lanes = Object.fromEntries(
+    Object.entries(CAPACITIES).map(([kind, capacity]) => [kind, new Lane(this, capacity)]),
+  ) as Readonly<Record<RequestKind, Lane>>;
+  /** Recent refusals by user and host. */
+  #refusals = new CallerTree();
+  #countedSince = -Infinity;
+
+  constructor(readonly options: AdmissionOptions) {}
+
+  /** The caller with the most refusals. Null if no request was refused recently. */
+  get shedCaller(): { readonly user: string; readonly host: string } | null {
+    const isRecent = this.options.clock.now() - this.#countedSince < 2 * REPORT_MS;
+    const host = isRecent ? this.#refusals.largest() : undefined;
+    return host ? { user: (host.whole?.name ?? '') as string, host: host.name as string } : null;
+  }
+
+  recordRefusal([user, host]: Owner, now: number): void {
+    if (now - this.#countedSince >= REPORT_MS) {
+      this.#refusals = new CallerTree();
+      this.#countedSince = now;
+    }
+    this.#refusals.at([user, host]).add(1);
+  }
+
+  /** Fails the waiting requests whose deadline has passed. Call it regularly. */
+  expire(now: number): void {
+    for (const lane of Object.values(this.lanes)) lane.expire(now, this.options.timeout);
+  }
+
+  failAll(error: Error): void {
+    for (const lane of Object.values(this.lanes)) lane.expire(Infinity, error);
+  }
+}
+
+interface Waiter {
+  readonly budget: NonNullable<AdmittedCall['budget']>;
+  readonly weight: number;
+  /** Clock reading (ms). */
+  readonly deadline: number;
+  readonly start: (leave: Leave) => void;
+  readonly fail: (error: Error) => void;
+}
+
+/**
+ * Admission control for one kind of request.
+ *
+ * All requests start at once until one takes too long. From then on, a window limits the weight in
+ * flight to what the cluster finishes within the target delay. The others wait in a queue in which
+ * callers take turns. A request is refused when its turn comes too late for its deadline. While
+ * that happens, callers with a long backlog are refused on arrival.
+ *
+ * The window is measured as in TCP: one request at a time is the probe, and a request that is done
+ * acknowledges all that started before it. So a lost request does not occupy the window.
+ */
+class Lane {
+  /** The weight of the requests that have started and not ended. */
+  readonly running = new CallerTree();
+  refusedCount = 0;
+  #refusedAt = -Infinity;
+  /** The queue has only ids, so that a request that has expired does not stay in memory. */
+  readonly #queue = new FairQueue<number>();
+  readonly #waiters = new Map<number, Waiter>();
+  #lastId = 0;
+  #isDrainScheduled = false;
+  /** The sum of all weights that have started, and its value at the latest one that is done. */
+  #started = 0;
+  #acknowledged = 0;
+  /** Infinity while the lane is not congested. */
+  #window = Infinity;
+  #probe: { position: number; inFlight: number; startedAt: number } | null = null;
+  /** The latency without load, and a moving average of the latency. */
+  #baseMs: number | null = null;
+  #averageMs = 0;
+
+  constructor(
+    private readonly admission: Admission,
+    private readonly capacity: number,
+  ) {}
+
+  /**
+   * Calls either `start` or `fail`, possibly before it returns. Hot.
+   *
+   * @param weight a positive integer
+   * @param now clock reading (ms)
+   */
+  enter(
+    call: AdmittedCall,
+    weight: number,
+    now: number,
+    start: Waiter['start'],
+    fail: Waiter['fail'],
+  ): void {
+    const { budget } = call;
+    if (!budget) return start(() => undefined);
+    const { owner } = budget;
+    const isProbeLate = this.#probe && now - this.#probe.startedAt > this.#targetMs;
+    if (isProbeLate && this.#window === Infinity) {
+      this.#window = Math.max(MIN_WINDOW, this.#inFlight);
+    }
+    if (this.canStart(owner)) return start(this.#begin(owner, weight, now));
+
+    const leftMs = Math.min(call.remainingMs ?? Infinity, this.admission.options.requestTimeoutMs);
+    if (this.#queue.turnsBefore(owner) * weight > this.#maxBacklog(leftMs, now)) {
+      return fail(this.#refuse(owner, now));
+    }
+    this.#waiters.set(++this.#lastId, { budget, weight, deadline: now + leftMs, start, fail });
+    this.#queue.push(owner, this.#lastId);
+  }
+
+  /** Whether a request of this owner would start at once. */
+  canStart(owner: Owner): boolean {
+    if (this.#waiters.size === 0 && this.#hasRoom()) return true;
+    const isIdle = !this.running.find(owner) && this.#queue.turnsBefore(owner) === 0;
+    return isIdle && this.#hasRoom(RESERVE_FACTOR);
+  }
+
+  expire(now: number, error: Error): void {
+    for (const [id, { deadline, budget, fail }] of this.#waiters) {
+      if (deadline > now && !budget.isCancelled) continue;
+      this.#waiters.delete(id);
+      fail(error);
+    }
+    // If all requests in the window were lost, only a further one can open it again.
+    if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
+  }
+
+  get #inFlight(): number {
+    return this.#started - this.#acknowledged;
+  }
+
+  get #targetMs(): number {
+    return TARGET_DELAY_MS + 2 * (this.#baseMs ?? 0);
+  }
+
+  /** The time that a request needs after its start, with a margin. */
+  get #neededMs(): number {
+    return 2 * this.#averageMs;
+  }
+
+  #hasRoom(factor = 1): boolean {
+    const { amount } = this.running;
+    if (amount === 0) return true;
+    return amount < factor * this.capacity && this.#inFlight < factor * this.#window;
+  }
+
+  /** The weight behind which a new request may wait. */
+  #maxBacklog(leftMs: number, now: number): number {
+    if (now - this.#refusedAt >= SHEDDING_MS) return MAX_WEIGHT;
+    const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
+    return Math.min(MAX_WEIGHT, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
+  }
+
+  #refuse(owner: Owner, now: number): Error {
+    this.refusedCount++;
+    this.#refusedAt = now;
+    this.admission.recordRefusal(owner, now);
+    return this.admission.options.refusal;
+  }
+
+  #begin(owner: Owner, weight: number, now: number): Leave {
+    const { running } = this;
+    const position = (this.#started += weight);
+    if (!this.#probe || running.amount === 0) {
+      this.#probe = { position, inFlight: this.#inFlight, startedAt: now };
+    }
+    // Finding the owner takes time, and makes no difference while the lane is almost empty.
+    const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 32;
+    const node = isCounted ? running.at(owner) : running;
+    node.add(weight);
+    return (isDone) => {
+      node.release(weight);
+      if (isDone) this.#acknowledge(position);
+      if (this.#waiters.size === 0 || this.#isDrainScheduled) return;
+      this.#isDrainScheduled = true;
+      this.admission.options.scheduler.defer('input', MEMBER, this.#drain);
+    };
+  }
+
+  /** Adjusts the window if the probe is done. */
+  #acknowledge(position: number): void {
+    this.#acknowledged = Math.max(this.#acknowledged, position);
+    const probe = this.#probe;
+    if (!probe || position < probe.position) return;
+    this.#probe = null;
+    const latencyMs = this.admission.options.clock.now() - probe.startedAt;
+    // With the smallest window, the latency comes from the network or the disks, not from the load.
+    const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
+    this.#baseMs = isUnloaded ? latencyMs : Math.min(latencyMs, this.#baseMs ?? Infinity);
+    const targetMs = this.#targetMs;
+    // A single pause, such as an election, has a limited effect on the average and on the window.
+    this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;
+    if (this.#waiters.size === 0 && latencyMs <= targetMs) {
+      this.#window = Infinity;
+    } else if (this.#window < Infinity) {
+      const fitting = (probe.inFlight * targetMs) / (latencyMs + 1);
+      this.#window = Math.max(MIN_WINDOW, this.#window / 2, Math.min(fitting, 2 * this.#window));
+    }
+  }
+
+  readonly #drain: Task = () => {
+    const { clock, scheduler } = this.admission.options;
+    while (this.#hasRoom() && this.#startNext(clock.now())) if (scheduler.isOver) return true;
+    this.#isDrainScheduled = false;
+    return false;
+  };
+
+  /** Starts or refuses the request whose turn it is. Returns false if none waits. */
+  #startNext(now: number): boolean {
+    for (let id = this.#queue.shift(); id !== undefined; id = this.#queue.shift()) {
+      const waiter = this.#waiters.get(id);
+      if (!waiter) continue;
+      this.#waiters.delete(id);
+      const { budget, weight, deadline, start, fail } = waiter;
+      if (budget.isCancelled || deadline <= now) {
+        fail(this.admission.options.timeout);
+      } else if (deadline - now < this.#neededMs && this.#waiters.size > 0) {
+        fail(this.#refuse(budget.owner, now));
+      } else {
+        this.#queue.charge(weight);
+        start(this.#begin(budget.owner, weight, now));
+      }
+      return true;
+    }
+    return false;
+  }
+}

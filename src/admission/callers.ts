@@ -1,0 +1,76 @@
+/**
+ * For whom work is done or memory is held. Fairness compares users first, then the hosts of a user,
+ * then the connections of a host. The user is null until the client has authenticated, and empty if
+ * it need not.
+ */
+export type Owner = readonly [user: string | null, host: string, connection: number];
+
+/** The owner of what a member does for itself. */
+export const MEMBER: Owner = ['', 'member', 0];
+
+/**
+ * How much all callers have of something, or one user, host or connection. The amount of a node
+ * includes its parts. The nodes of a subclass are instances of that subclass.
+ */
+export class CallerTree {
+  amount = 0;
+  readonly parts = new Map<unknown, this>();
+  whole: this | null = null;
+  name: unknown = null;
+
+  /** Finds or creates the node for a path such as an `Owner`. It stays until it is removed. */
+  at(path: readonly unknown[]): this {
+    return path.reduce<this>((whole, name) => whole.parts.get(name) ?? whole.addPart(name), this);
+  }
+
+  find(path: readonly unknown[]): this | undefined {
+    return path.reduce<this | undefined>((whole, name) => whole?.parts.get(name), this);
+  }
+
+  protected addPart(name: unknown): this {
+    const part = new (this.constructor as new () => this)();
+    part.whole = this;
+    part.name = name;
+    this.parts.set(name, part);
+    return part;
+  }
+
+  /** @param amount negative to subtract it */
+  add(amount: number): void {
+    this.amount += amount;
+    this.whole?.add(amount);
+  }
+
+  /** Subtracts an amount, and removes this node if it is then empty. */
+  release(amount: number): void {
+    this.add(-amount);
+    if (this.amount === 0) this.remove();
+  }
+
+  /** Call it when the amount is 0. Also removes a host and a user without other connections. */
+  remove(): void {
+    this.whole?.parts.delete(this.name);
+    if (this.whole?.parts.size === 0) this.whole.remove();
+  }
+
+  largestPart(isSpared?: (part: this) => boolean): this | undefined {
+    let largest: this | undefined;
+    for (const part of this.parts.values()) {
+      if (part.amount > (largest?.amount ?? 0) && !isSpared?.(part)) largest = part;
+    }
+    return largest;
+  }
+
+  /** The largest connection of the largest host of the largest user. */
+  largest(isSpared?: (part: this) => boolean): this | undefined {
+    const part = this.largestPart(isSpared);
+    return part?.parts.size ? part.largest(isSpared) : part;
+  }
+
+  /** Whether another user, host of the user or connection of the host has over twice as much. */
+  hasLargerRival(path: readonly unknown[], level = 0): boolean {
+    const own = this.parts.get(path[level]);
+    if ((this.largestPart()?.amount ?? 0) > 2 * (own?.amount ?? 0)) return true;
+    return own?.hasLargerRival(path, level + 1) ?? false;
+  }
+}
