@@ -27,9 +27,9 @@ export const CAPACITIES = {
 export type RequestKind = keyof typeof CAPACITIES;
 
 /** How long running requests may delay each other before further ones wait in the queue. */
-const TARGET_DELAY_MS = 250;
+const TARGET_DELAY_MS = 500;
 /** The window does not shrink below this weight. */
-const MIN_WINDOW = 16;
+const MIN_WINDOW = 64;
 /** A connection that has nothing else in a lane may exceed its limits by this factor. */
 const RESERVE_FACTOR = 4 / 3;
 /** After a refusal, a lane refuses on arrival for this time. */
@@ -188,12 +188,12 @@ class Lane {
   }
 
   get #targetMs(): number {
-    return TARGET_DELAY_MS + 2 * (this.#baseMs ?? 0);
+    return TARGET_DELAY_MS + (this.#baseMs ?? 0);
   }
 
   /** The time that a request needs after its start, with a margin. */
   get #neededMs(): number {
-    return 2 * this.#averageMs;
+    return 1.5 * this.#averageMs;
   }
 
   #hasRoom(factor = 1): boolean {
@@ -244,7 +244,7 @@ class Lane {
     const latencyMs = this.admission.options.clock.now() - probe.startedAt;
     // With the smallest window, the latency comes from the network or the disks, not from the load.
     const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
-    this.#baseMs = isUnloaded ? latencyMs : Math.min(latencyMs, this.#baseMs ?? Infinity);
+    this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs : (this.#baseMs ?? Infinity));
     const targetMs = this.#targetMs;
     // A single pause, such as an election, has a limited effect on the average and on the window.
     this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;

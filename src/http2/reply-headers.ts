@@ -1,4 +1,4 @@
-import type { CallStatus } from '../rpc/handlers.js';
+import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import type { Head } from './header-blocks.js';
 import {
@@ -100,8 +100,7 @@ export class ReplyHeaders implements MessageHeaders {
 
   /** A reply without messages: "Trailers-Only" in the gRPC specification. */
   trailersOnly(status: CallStatus | null): Buffer {
-    const trailers = status ? failureTrailers(status) : OK_NOT_INDEXED;
-    return this.#block(Buffer.concat([HEADERS_NOT_INDEXED, trailers]));
+    return this.#block(status === TOO_MANY_REQUESTS ? REFUSAL : headersAndTrailers(status));
   }
 
   /** A reply to a request that is not gRPC. */
@@ -115,6 +114,13 @@ export class ReplyHeaders implements MessageHeaders {
     this.#prefix = null;
     return Buffer.concat([prefix, block]);
   }
+}
+
+/** Encoded once, because an overloaded member sends it thousands of times per second. */
+const REFUSAL = headersAndTrailers(TOO_MANY_REQUESTS);
+
+function headersAndTrailers(status: CallStatus | null): Buffer {
+  return Buffer.concat([HEADERS_NOT_INDEXED, status ? failureTrailers(status) : OK_NOT_INDEXED]);
 }
 
 function failureTrailers(status: CallStatus): Buffer {

@@ -29,7 +29,7 @@ class IndexHistory {
 
 /**
  * When entries have passed the stages of consensus on this member. It explains slow requests, and
- * costs one record for each batch of entries. No decision depends on it.
+ * costs one record for each batch of entries.
  */
 export class EntryTimes {
   readonly saving = new IndexHistory();

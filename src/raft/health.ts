@@ -71,6 +71,16 @@ export function healthOf(raft: Raft, id: MemberId): Health {
 }
 
 /**
+ * Whether the disk of this leader has stalled while the others have committed entries without it.
+ * If all members are slow, another leader would be no better.
+ */
+export function lagsBehindMajority(raft: Raft): boolean {
+  if (healthOf(raft, raft.id).isHealthy) return false;
+  const committedAt = raft.entryTimes.committed.timeOf(raft.disk.savedIndex + 1);
+  return raft.ports.clock.now() - committedAt >= STALLED_AFTER * raft.options.electionTimeoutMs;
+}
+
+/**
  * False if the entries of this leader keep getting lost on the way to a majority, as with a wrong
  * MTU. Its heartbeats would then keep the others from electing a leader that can commit. Entries
  * that only wait for a slow link or disk are not lost.

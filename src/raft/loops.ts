@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
-import { healthOf, reachesQuorum } from './health.js';
+import { lagsBehindMajority, reachesQuorum } from './health.js';
 import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
@@ -124,7 +124,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   completeJointChange(raft); // it may have waited for the transfer
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have stored the entries that the log was keeping for it
-  if (!wasSuspended && !healthOf(raft, raft.id).isHealthy) {
+  if (!wasSuspended && lagsBehindMajority(raft)) {
     transferToBestPeer(raft, 'its disk does not respond');
   }
   if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data are damaged');

@@ -1,6 +1,7 @@
 import { type Leave, MAX_WEIGHT } from '../../admission/admission.js';
 import { MEMBER, type Owner } from '../../admission/callers.js';
-import { KvError } from '../../kv/errors.js';
+import type { MemberError } from '../errors.js';
+import type { KvError } from '../../kv/errors.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
@@ -75,16 +76,18 @@ export class Proposer {
     const lane = admission.lanes[isUrgent(kind, decoded) ? 'urgentWrites' : 'writes'];
     const factor = call.budget?.owner[0] === null ? UNAUTHENTICATED_FACTOR : 1;
     const weight = factor * weighWrite(request.length, cost);
-    lane.enter(call, weight, now, start, (error) => this.#refuse(error, done));
+    lane.enter(call, weight, now, start, (error) => {
+      this.#refused++;
+      done(error);
+    });
   }
 
-  #refuse(error: Error, done: Done<KvResult>): void {
+  #refuse(error: KvError | MemberError, done: Done<KvResult>): void {
     this.#refused++;
     const refuse = () => this.context.clock.defer(() => done(error));
     // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange for
     // the exceptions.
-    const isNoSpace = error instanceof KvError && error.code === 'KV_NO_SPACE';
-    if (isNoSpace) this.noSpaceAlarm.afterChange(refuse);
+    if (error.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
     else refuse();
   }
 
