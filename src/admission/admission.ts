@@ -66,6 +66,11 @@ export class Admission {
 
   constructor(readonly options: AdmissionOptions) {}
 
+  /** The number of refused requests of each kind. */
+  get refusals(): [kind: string, count: number][] {
+    return Object.entries(this.lanes).map(([kind, lane]) => [kind, lane.refusedCount]);
+  }
+
   /** The caller with the most refusals. Null if no request was refused recently. */
   get shedCaller(): { readonly user: string; readonly host: string } | null {
     const isRecent = this.options.clock.now() - this.#countedSince < 2 * REPORT_MS;
@@ -202,9 +207,13 @@ class Lane {
     return amount < factor * this.capacity && this.#inFlight < factor * this.#window;
   }
 
+  #isShedding(now: number): boolean {
+    return now - this.#refusedAt < SHEDDING_MS;
+  }
+
   /** The weight behind which a new request may wait. */
   #maxBacklog(leftMs: number, now: number): number {
-    if (now - this.#refusedAt >= SHEDDING_MS) return MAX_WEIGHT;
+    if (!this.#isShedding(now)) return MAX_WEIGHT;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
     return Math.min(MAX_WEIGHT, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
   }
@@ -231,7 +240,7 @@ class Lane {
       if (isDone) this.#acknowledge(position);
       if (this.#waiters.size === 0 || this.#isDrainScheduled) return;
       this.#isDrainScheduled = true;
-      this.admission.options.scheduler.defer('input', MEMBER, this.#drain);
+      this.admission.options.scheduler.defer('admission', MEMBER, this.#drain);
     };
   }
 
@@ -241,18 +250,19 @@ class Lane {
     const probe = this.#probe;
     if (!probe || position < probe.position) return;
     this.#probe = null;
-    const latencyMs = this.admission.options.clock.now() - probe.startedAt;
+    const now = this.admission.options.clock.now();
+    const latencyMs = now - probe.startedAt;
     // With the smallest window, the latency comes from the network or the disks, not from the load.
     const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
     this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs : (this.#baseMs ?? Infinity));
     const targetMs = this.#targetMs;
     // A single pause, such as an election, has a limited effect on the average and on the window.
     this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;
-    if (this.#waiters.size === 0 && latencyMs <= targetMs) {
+    if (this.#waiters.size === 0 && latencyMs <= targetMs && !this.#isShedding(now)) {
       this.#window = Infinity;
     } else if (this.#window < Infinity) {
-      const fitting = (probe.inFlight * targetMs) / (latencyMs + 1);
-      this.#window = Math.max(MIN_WINDOW, this.#window / 2, Math.min(fitting, 2 * this.#window));
+      const factor = Math.min(Math.max(targetMs / latencyMs, 1 / 2), 2);
+      this.#window = Math.max(MIN_WINDOW, Math.min(factor * this.#window, this.capacity));
     }
   }
 

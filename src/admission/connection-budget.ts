@@ -71,7 +71,10 @@ export class ConnectionBudget {
   readonly #strangers = new Group();
   readonly #users = new Group();
 
-  constructor(readonly limit: number, private readonly clock: Clock = new SystemClock()) {}
+  constructor(
+    readonly limit: number,
+    private readonly clock: Clock = new SystemClock(),
+  ) {}
 
   /** Returns whether the connection may stay open. If so, call `release` when it has closed. */
   take(socket: Socket): boolean {
@@ -81,7 +84,13 @@ export class ConnectionBudget {
     }
     this.open++;
     const host = remoteAddressOf(socket);
-    this.#change('add', { socket, acceptedAt: this.clock.now(), host, user: null, connection: null });
+    this.#change('add', {
+      socket,
+      acceptedAt: this.clock.now(),
+      host,
+      user: null,
+      connection: null,
+    });
     return true;
   }
 

@@ -226,7 +226,8 @@ export class MemoryBudget {
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
     const spared = new Set<CallerTree>();
-    for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole) spared.add(usage);
+    for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole)
+      spared.add(usage);
     const areStrangersFirst = this.strangerBytes > LOGIN_PART * this.limitBytes;
     const among = areStrangersFirst ? this.held.parts.get(null) : this.held;
     const largest = among?.largest((part) => part.amount === sparedBytes && spared.has(part));

@@ -11,7 +11,8 @@ export const SLICE_MS = 2;
 export const GETS_PER_READING = 17;
 
 /** The classes of work, in the order in which they run. `gets` are reads of one key. */
-export type WorkClass = 'consensus' | 'apply' | 'watches' | 'gets' | 'reads' | 'input';
+export type WorkClass =
+  'consensus' | 'apply' | 'admission' | 'watches' | 'gets' | 'reads' | 'input';
 
 /**
  * Does one step of limited size, or small steps until the slice is over. Must not throw.
@@ -70,6 +71,7 @@ export class TurnScheduler implements Slice {
   readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
     consensus: new Lane(),
     apply: new Lane(),
+    admission: new Lane(),
     watches: new Lane(),
     gets: new Lane(GETS_PER_READING),
     reads: new Lane(),

@@ -70,7 +70,13 @@ export class ClusterClient extends Client {
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#channels = channels;
     const { random = new SystemRandom() } = options;
-    this.#calls = new Calls(clock, random, endpoints, auth && new Authenticator(auth), commandTimeoutMs);
+    this.#calls = new Calls(
+      clock,
+      random,
+      endpoints,
+      auth && new Authenticator(auth),
+      commandTimeoutMs,
+    );
   }
 
   get closed(): AbortSignal {

@@ -66,12 +66,7 @@ export class ResumingWatcher implements Watcher {
   #onCreated: (revision: number) => void = () => undefined;
 
   /** @param closed fires when the client is closed */
-  constructor(
-    calls: Calls,
-    closed: AbortSignal,
-    key: Bytes,
-    options: WatchRequestOptions,
-  ) {
+  constructor(calls: Calls, closed: AbortSignal, key: Bytes, options: WatchRequestOptions) {
     const {
       rangeEnd = '',
       startRevision = 0,
@@ -148,7 +143,8 @@ export class ResumingWatcher implements Watcher {
         else this.#end(thrown);
       }
       const { clock, random } = this.#calls;
-      if (this.#failures > 1) await clock.sleep(backoffMs(BACKOFF, this.#failures - 2, random), signal);
+      if (this.#failures > 1)
+        await clock.sleep(backoffMs(BACKOFF, this.#failures - 2, random), signal);
     }
   }
 

@@ -268,7 +268,13 @@ export function wire(
     const published = runPublisher(context, incarnations, barrier, propose);
     return [
       flusher.run(),
-      runRequestTimeouts(context, [local.admission, pending, applier.waiters, peerAddresses, watches]),
+      runRequestTimeouts(context, [
+        local.admission,
+        pending,
+        applier.waiters,
+        peerAddresses,
+        watches,
+      ]),
       published.then(() => selfManagement.run()),
       published.then(() => completePublication(context, incarnations, propose)),
       ...(autopilot ? [autopilot.run()] : []),

@@ -161,6 +161,17 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
     'Slow commands, see --warning-apply-duration.',
     meters.slowApplies,
   );
+  const { refusals, shedCaller } = meters.admission;
+  out.counter(
+    'raftkv_requests_shed_total',
+    'Requests that were refused because they could not finish in time.',
+    refusals.map(([kind, count]) => [{ kind }, count]),
+  );
+  out.gauge(
+    'raftkv_shed_caller',
+    'The caller with the most recent refusals.',
+    shedCaller ? [[shedCaller, 1]] : [],
+  );
   const { slow, failed } = meters.readIndexes;
   out.counter(
     'etcd_server_slow_read_indexes_total',

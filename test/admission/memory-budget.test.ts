@@ -3,15 +3,15 @@ import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
 import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import { type ConnectionMemory, MemoryBudget } from '../../src/admission/memory-budget.js';
-import { ManualClock, stopTime } from '../manual-clock.js';
+import { ManualClock } from '../manual-clock.js';
 import { until } from '../until.js';
 
 const MIB = 1024 * 1024;
 
 /** A budget whose connections have no requests to reject. `evicted` lists their names. */
 function budgetOf(limitBytes: number, isAuthEnabled = false) {
-  // With a clock that runs, a busy machine would end turns at other places.
-  const scheduler = new TurnScheduler(new ManualClock());
+  const clock = new ManualClock();
+  const scheduler = new TurnScheduler(clock);
   const budget = new MemoryBudget({ limitBytes, isAuthEnabled: () => isAuthEnabled, scheduler });
   const evicted: string[] = [];
   const open = (name: string, bytes = 0, user = '', host = '10.0.0.7'): ConnectionMemory => {
@@ -24,7 +24,7 @@ function budgetOf(limitBytes: number, isAuthEnabled = false) {
     memory.add(bytes);
     return memory;
   };
-  return { budget, evicted, open };
+  return { budget, evicted, open, clock };
 }
 
 test('the largest connection is evicted for a new one', () => {
@@ -103,9 +103,8 @@ test('while half of the budget is held, the largest connections may not add a wa
   );
 });
 
-test('a slow reader is evicted only if that makes room, and not for a stall of the member', async (t) => {
-  const clock = stopTime(t);
-  const { budget, evicted, open } = budgetOf(4 * MIB);
+test('a slow reader is evicted only if that makes room, and not for a stall of the member', async () => {
+  const { budget, evicted, open, clock } = budgetOf(4 * MIB);
   const [fast, trickling, waiting] = [open('fast'), open('trickling'), open('waiting')];
   fast.addUnread(50 * MIB, true);
   trickling.addUnread(10 * MIB, true);
@@ -114,25 +113,22 @@ test('a slow reader is evicted only if that makes room, and not for a stall of t
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
-  clock.jump(10_000);
-  await until('the stall is noticed', () => fast.readBy > performance.now());
+  clock.tick(10_000);
+  await turn();
   for (let seconds = 0; seconds < 5; seconds++) {
-    clock.jump(1000);
+    await clock.run(1000);
     fast.onRead(2 * MIB);
     trickling.onRead(1000);
   }
-  trickling.readBy = 0;
-  await until('the readers are checked', () => trickling.readBy > 0);
   assert.deepEqual([evicted, hasRun], [[], false]);
   fast.removeUnread(50 * MIB);
+  await clock.run(100);
   await until('the waiting response is built', () => hasRun);
   assert.deepEqual([evicted, budget.bytes], [['trickling'], 0]);
 });
 
-test('beyond the limit, clients that read nothing are evicted until the budget is within it', (t) => {
-  t.mock.timers.enable({ apis: ['setInterval'] });
-  const clock = stopTime(t);
-  const { budget, evicted, open } = budgetOf(4 * MIB);
+test('beyond the limit, clients that read nothing are evicted until the budget is within it', async () => {
+  const { budget, evicted, open, clock } = budgetOf(4 * MIB);
   const trickling = open('trickling');
   trickling.addUnread(3 * MIB, true);
   open('stopped').addUnread(MIB, true);
@@ -140,52 +136,35 @@ test('beyond the limit, clients that read nothing are evicted until the budget i
   // The member sees the progress of a slow client only now and then.
   for (let seconds = 0; seconds <= 20; seconds++) {
     if (seconds % 15 === 0) trickling.onRead(1);
-    for (let checks = 0; checks < 10; checks++) {
-      clock.jump(100);
-      t.mock.timers.tick(100);
-    }
+    await clock.run(1000);
   }
   assert.deepEqual([evicted, budget.bytes], [['stopped'], 3.5 * MIB]);
 });
 
-test('among clients that read nothing, the user who holds most is evicted first', (t) => {
-  t.mock.timers.enable({ apis: ['setInterval'] });
-  const clock = stopTime(t);
-  const { evicted, open } = budgetOf(4 * MIB, true);
+test('among clients that read nothing, the user who holds most is evicted first', async () => {
+  const { evicted, open, clock } = budgetOf(4 * MIB, true);
   open('alice', 0, 'alice').addUnread(MIB, true);
   for (let count = 0; count < 8; count++) open('bob', 0, 'bob').addUnread(MIB / 2, true);
-  for (let checks = 0; checks < 210; checks++) {
-    clock.jump(100);
-    t.mock.timers.tick(100);
-  }
+  await clock.run(21000);
   assert.deepEqual(evicted, ['bob', 'bob']);
 });
 
-test('a slow reader is not evicted while another user has more unread responses', (t) => {
-  t.mock.timers.enable({ apis: ['setInterval'] });
-  const clock = stopTime(t);
-  const pass = (seconds: number): void => {
-    for (let checks = 0; checks < 10 * seconds; checks++) {
-      clock.jump(100);
-      t.mock.timers.tick(100);
-    }
-  };
-  const { evicted, open } = budgetOf(4 * MIB, true);
+test('a slow reader is not evicted while another user has more unread responses', async () => {
+  const { evicted, open, clock } = budgetOf(4 * MIB, true);
   open('alice', 0, 'alice').addUnread(MIB / 2, true);
-  pass(2);
+  await clock.run(2000);
   for (let count = 0; count < 3; count++) open('bob', 0, 'bob').addUnread(MIB / 4, true);
   const waiting = open('waiting', 0, 'bob');
   waiting.whenRoom(
     () => waiting.hasRoom(MIB),
     () => undefined,
   );
-  pass(4);
+  await clock.run(4000);
   assert.deepEqual(evicted, ['bob']);
 });
 
-test('a client that has trickled while nobody waited is evicted as soon as a response waits', async (t) => {
-  const clock = stopTime(t);
-  const { evicted, open } = budgetOf(4 * MIB);
+test('a client that has trickled while nobody waited is evicted as soon as a response waits', async () => {
+  const { evicted, open, clock } = budgetOf(4 * MIB);
   const [trickling, waiting] = [open('trickling'), open('waiting')];
   trickling.addUnread(2 * MIB, true);
   for (let seconds = 0; seconds < 5; seconds++) {
@@ -197,8 +176,8 @@ test('a client that has trickled while nobody waited is evicted as soon as a res
     () => waiting.hasRoom(MIB),
     () => (hasRun = true),
   );
-  await until('the waiting response is built', () => hasRun);
-  assert.deepEqual(evicted, ['trickling']);
+  await clock.run(100);
+  assert.deepEqual([evicted, hasRun], [['trickling'], true]);
 });
 
 test('users take turns with their waiting responses, however many connections they have', async () => {

@@ -12,7 +12,11 @@ import {
 function start() {
   let now = 0;
   const deferred: (() => void)[] = [];
-  const scheduler = new TurnScheduler({ now: () => now, defer: (task) => deferred.push(task) });
+  const scheduler = new TurnScheduler({
+    now: () => now,
+    defer: (task) => deferred.push(task),
+    sleep: () => assert.fail('it never sleeps'),
+  });
   const done: string[] = [];
   const work = (name: string, ms: number): void => {
     done.push(name);

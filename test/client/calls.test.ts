@@ -295,3 +295,15 @@ test('sends no token while authentication is disabled', async () => {
   assert.ok(put instanceof ClientError);
   assert.deepEqual(tokens.seen, ['authenticate', 'undefined']);
 });
+
+test('pauses before it repeats a refused call, and only while its budget for retries lasts', async () => {
+  for (const member of members) member.answer = failing(2, 'etcdserver: too many requests');
+  const attempts = (): number => asked().reduce((sum, count) => sum + count);
+  const calls = Array.from({ length: 100 }, () =>
+    assert.rejects(client.put('k', 'v'), { reason: 'TOO_MANY_REQUESTS' }),
+  );
+  await clock.run(0);
+  assert.equal(attempts(), 100);
+  await within(1000, Promise.all(calls));
+  assert.equal(attempts(), 110);
+});

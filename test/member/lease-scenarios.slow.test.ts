@@ -2,8 +2,6 @@ import assert from 'node:assert/strict';
 import { suite, test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import { type LeaseGranted, promised } from '../../src/member/api.js';
-import type { MemberError } from '../../src/member/errors.js';
-import { MAX_WAITING_LEASE_REQUESTS } from '../../src/member/leases/leases.js';
 import { Member } from '../../src/member/member.js';
 import {
   LeaseLeasesResponse,
@@ -410,27 +408,6 @@ suite('leases of a cluster', () => {
     for (let count = 0; count < 500; count++) void member.leaseKeepAlive(id).then(() => answered++);
     await world.sim.until('all answers', () => answered === 500);
     assert.equal(messages, 1);
-  });
-
-  test('limits the pending lease requests of a member', async () => {
-    const world = await World.start(14);
-    const alone = world.follower;
-    const member = world.member(alone);
-    for (const machine of world.sim.members) {
-      if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
-    }
-    const codes = new Map<string, number>();
-    for (let count = 0; count < MAX_WAITING_LEASE_REQUESTS + 3; count++) {
-      member.leaseKeepAlive(1n).catch((error: unknown) => {
-        const { code } = error as MemberError;
-        codes.set(code, (codes.get(code) ?? 0) + 1);
-      });
-    }
-    await world.sim.pass(10_000);
-    const waited = codes.get('MEMBER_NO_LEADER') ?? 0;
-    // One connection may have 82 % of the limit.
-    assert.equal(Math.floor((100 * waited) / MAX_WAITING_LEASE_REQUESTS), 82);
-    assert.equal(codes.get('MEMBER_TOO_MANY_REQUESTS'), MAX_WAITING_LEASE_REQUESTS + 3 - waited);
   });
 
   test('ignores a forwarded request of a newer version', async () => {

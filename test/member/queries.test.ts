@@ -1,3 +1,5 @@
+import { OVERLOADED } from '../../src/member/errors.js';
+import { CAPACITIES } from '../../src/admission/admission.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
@@ -8,13 +10,16 @@ import type { Owner } from '../../src/admission/callers.js';
 import { SLICE_MS, TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
-import { LongReads, MAX_LONG_READS, STEP_KEYS } from '../../src/member/requests/reads.js';
+import { STEP_KEYS } from '../../src/member/requests/reads.js';
 import { RangeResponse, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import { type CallBudget, MEMBER_BUDGET } from '../../src/rpc/handlers.js';
+import { type CallBudget } from '../../src/rpc/handlers.js';
 import { put as putOperation, rangeOf } from '../kv/support.js';
 import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
 import { put, startLeader, write } from './support.js';
+
+/** With the one that is kept for a connection that has no other. */
+const MAX_LONG_READS = CAPACITIES.longLists + 1;
 
 /** A caller whose free buffer space the test sets. */
 class Caller implements CallBudget {
@@ -113,23 +118,6 @@ test('limits the number of concurrent long reads, and answers all of them', asyn
   assert.equal(new Set(answers).size, 1);
 });
 
-test('LongReads starts reads in the order of their requests', () => {
-  const reads = new LongReads();
-  const begun: number[] = [];
-  const leaves: (() => void)[] = [];
-  for (let i = 0; i < MAX_LONG_READS + 2; i++) {
-    reads.enter(new Caller(i), (place) => {
-      begun.push(i);
-      leaves.push(() => place.leave());
-    });
-  }
-  assert.equal(begun.length, MAX_LONG_READS);
-  assert.equal(reads.hasPlace(MEMBER_BUDGET), false);
-  for (let i = 0; i < leaves.length; i++) leaves[i]?.();
-  assert.deepEqual(begun, [0, 1, 2, 3, 4, 5]);
-  assert.equal(reads.hasPlace(MEMBER_BUDGET), true);
-});
-
 test('thousands of waiting lists that end at once do not exhaust the stack', async (t) => {
   const { member } = await startLeader(t);
   const success = Array.from({ length: 10 * STEP_KEYS }, (_, i) => putOperation(`k${i}`));
@@ -137,12 +125,25 @@ test('thousands of waiting lists that end at once do not exhaust the stack', asy
   const answers: (number | string)[] = [];
   const callers = Array.from({ length: 8000 }, () => new Caller());
   const counting = rangeOf({ key: 'k', rangeEnd: 'l', serializable: true, minModRevision: 1e9 });
-  for (const budget of callers) member.range(counting, { budget }, () => answers.push(0));
+  for (const budget of callers) member.range(counting, { budget }, () => undefined);
   for (const caller of callers) caller.isCancelled = true;
-  answers.length = 0;
   ask(member, new Caller(), answers);
   await until('a later list is answered', () => answers.length > 0);
   assert.ok(Number(answers[0]) > 2 * STEP_KEYS);
+});
+
+test('refuses the lists of a flood that would be late, and answers the others in time', async (t) => {
+  const { member, clock } = await startLeader(t);
+  const deadline = clock.now() + 2000;
+  const outcomes: string[] = [];
+  for (let i = 0; i < 500; i++) {
+    member.range(ALL, { budget: new Caller(), remainingMs: deadline - clock.now() }, (error) => {
+      if (!error) clock.jump(10);
+      outcomes.push(error?.message ?? (clock.now() <= deadline ? 'in time' : 'late'));
+    });
+  }
+  await until('all have ended', () => outcomes.length === 500);
+  assert.deepEqual(new Set(outcomes), new Set(['in time', OVERLOADED.message]));
 });
 
 test('spreads many lists over turns, and neither a read of one key nor another connection waits for all', async (t) => {

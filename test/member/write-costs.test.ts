@@ -1,3 +1,4 @@
+import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
@@ -6,7 +7,6 @@ import { Member } from '../../src/member/member.js';
 import {
   type Compare,
   Compare_CompareTarget as Target,
-  DeleteRangeRequest,
   type RequestOp,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
@@ -16,7 +16,7 @@ import { LONG_MS, put, startLeader } from './support.js';
 
 const MIB = 1024 * 1024;
 const TOO_COSTLY = { code: 'KV_TXN_TOO_COSTLY' };
-const TOO_MANY = { code: 'MEMBER_TOO_MANY_REQUESTS' };
+const CALL = { budget: MEMBER_BUDGET };
 const ALL = { key: 'k', rangeEnd: 'l' };
 const times = <T>(count: number, make: (place: number) => T): T[] =>
   Array.from({ length: count }, (_, i) => make(i));
@@ -25,7 +25,7 @@ const copies = (count: number): RequestOp[] =>
 
 function txn(member: Member, fields: Parameters<typeof TxnRequest.encode>[0]): Promise<KvResult> {
   const encoded = TxnRequest.encode(fields);
-  return promised((done) => member.txn(TxnRequest.decode(encoded), encoded, {}, done));
+  return promised((done) => member.txn(TxnRequest.decode(encoded), encoded, CALL, done));
 }
 
 /** Appends a transaction without the check before its proposal, as if the keys had grown since. */
@@ -92,10 +92,12 @@ test('limits the keys that a transaction visits, also deleted ones', async (t) =
 /**
  * Sends writes at once. Resolves to the number of those that were refused because of the others.
  */
-async function refusedOf(writes: Promise<unknown>[]): Promise<number> {
-  const refused = (await Promise.allSettled(writes)).filter((one) => one.status === 'rejected');
-  for (const { reason } of refused) assert.equal(Reflect.get(reason, 'code'), TOO_MANY.code);
-  return refused.length;
+/** Sends writes together, and waits for them. Returns how many did not have to wait for others. */
+async function startedAtOnce(member: Member, count: number, write: (i: number) => unknown) {
+  const writes = times(count, write);
+  const started = member.meters().pendingProposals;
+  await Promise.all(writes);
+  return started;
 }
 
 /** Would visit 4 million of 2,000 keys. Its first condition fails, which keeps the tests cheap. */
@@ -104,19 +106,10 @@ const VISITING = {
   success: [putOp('x')],
 };
 
-test('limits the keys that pending writes visit, and lets cheap writes pass', async (t) => {
+test('limits the keys that pending writes visit', async (t) => {
   const { member } = await startLeader(t);
   await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
-  const expensive = refusedOf(times(5, () => txn(member, VISITING)));
-  const request = { ...ALL, prevKv: false };
-  const encoded = DeleteRangeRequest.encode(request);
-  const remove = () =>
-    promised((done) => member.propose(CommandKind.deleteRange, encoded, {}, done, request));
-  const deletions = refusedOf(times(124, remove));
-  await txn(member, { compare: [{ key: 'k1', target: Target.VALUE }], failure: [putOp('y')] });
-  // One connection may have 82 % of the limit, which leaves 239,000 keys for the deletions.
-  assert.deepEqual([await expensive, await deletions], [3, 5]);
-  await txn(member, VISITING);
+  assert.equal(await startedAtOnce(member, 5, () => txn(member, VISITING)), 3);
 });
 
 test('the keys that a busy lock has had do not limit the clients that ask for it', async (t) => {
@@ -125,7 +118,7 @@ test('the keys that a busy lock has had do not limit the clients that ask for it
   await txn(member, { success: [del('k', 'l')] });
   const enqueue = (i: number) =>
     txn(member, { success: [putOp(`k-${i}`), get('k', { rangeEnd: 'l', limit: 1 })] });
-  assert.equal(await refusedOf(times(520, enqueue)), 0);
+  assert.equal(await startedAtOnce(member, 520, enqueue), 520);
 });
 
 test('limits the values that pending writes read', async (t) => {
@@ -149,7 +142,7 @@ test('limits the values that pending writes read', async (t) => {
       success: times(400, () => reader),
       failure: [putOp('x')],
     };
-    assert.equal(await refusedOf(times(5, () => txn(member, reading))), 3);
+    assert.equal(await startedAtOnce(member, 5, () => txn(member, reading)), 3);
   }
 });
 
@@ -157,15 +150,13 @@ test('a write that has timed out counts until it is applied', async (t) => {
   const { member, disk, clock } = await startLeader(t);
   await txn(member, { success: times(2000, (i) => putOp(`k${i}`)) });
   disk.writes = 'wait';
-  const late = times(2, () => assert.rejects(txn(member, VISITING), { code: 'MEMBER_TIMEOUT' }));
+  const late = times(3, () => assert.rejects(txn(member, VISITING), { code: 'MEMBER_TIMEOUT' }));
   await until('the writes wait', () => disk.waitingWrites > 0);
   clock.jump(LONG_MS);
   await Promise.all(late);
-  const third = assert.rejects(txn(member, VISITING), TOO_MANY);
+  const started = startedAtOnce(member, 3, () => txn(member, VISITING));
   disk.writes = 'succeed';
-  await third;
-  await put(member, 'y');
-  await txn(member, VISITING);
+  assert.equal(await started, 1);
 });
 
 test('limits the cost of a read-only transaction', async (t) => {

@@ -48,6 +48,7 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
 });
 
 const initialMeters: MemberMeters = {
+  admission: { refusals: [['writes', 0]], shedCaller: { user: '', host: '10.0.0.7' } },
   recentLeaders: [],
   automaticRestore: undefined,
   leaderChanges: 0,

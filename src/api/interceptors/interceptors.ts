@@ -2,7 +2,16 @@ import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
-import { type CallContext, type CallStatus, type ServiceTable, type StreamHandler, type StreamListener, TOO_MANY_REQUESTS, type UnaryHandler, type UnaryReply } from '../../rpc/handlers.js';
+import {
+  type CallContext,
+  type CallStatus,
+  type ServiceTable,
+  type StreamHandler,
+  type StreamListener,
+  TOO_MANY_REQUESTS,
+  type UnaryHandler,
+  type UnaryReply,
+} from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import {

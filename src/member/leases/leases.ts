@@ -178,7 +178,8 @@ export class Leases {
     const now = clock.now();
     const deadline = now + Math.min(requestTimeoutMs, remainingMs);
     return promised((done) => {
-      const start = (leave: Leave) => this.#add({ request, deadline, budget, done: leaving(leave, done) });
+      const start = (leave: Leave) =>
+        this.#add({ request, deadline, budget, done: leaving(leave, done) });
       admission.lanes.renewals.enter(call, 1, now, start, done);
     });
   }

@@ -135,7 +135,9 @@ export class Proposer {
 
   /** Whether the user has no more than one large write. Without users, whether the host has. */
   #hasLittleRunning([user, host]: Owner = MEMBER): boolean {
-    const own = this.context.admission.lanes.writes.running.find(user === '' ? [user, host] : [user]);
+    const own = this.context.admission.lanes.writes.running.find(
+      user === '' ? [user, host] : [user],
+    );
     return (own?.amount ?? 0) <= MAX_RESERVE_WEIGHT;
   }
 }

@@ -15,7 +15,11 @@ const FULL_VISITED_KEYS = 10_000_000;
 const NO_COST: WriteCost = { copiedBytes: 0, visitedKeys: 0, readBytes: 0, refusal: null };
 
 /** What a write costs beyond the size of its request. */
-export function estimateCost(kv: KvReader, write: Write | undefined, caller: Credentials | null): WriteCost {
+export function estimateCost(
+  kv: KvReader,
+  write: Write | undefined,
+  caller: Credentials | null,
+): WriteCost {
   if (!write) return NO_COST;
   const cost = kv.costOf(write);
   if (cost.refusal === null && weighWrite(0, cost) === 1) return cost;

@@ -1,3 +1,4 @@
+import type { Admission } from '../../admission/admission.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
@@ -66,7 +67,7 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Writes that were rejected, lost or timed out. */
     failedProposals: proposer.failedCount,
     readIndexes: barrier.counts,
-    admission: context.admission,
+    admission: context.admission as Pick<Admission, 'refusals' | 'shedCaller'>,
     keys: kv.liveKeys,
     /** -1 before the first compaction. */
     compactRevision: kv.compactRevision,

@@ -1,0 +1,153 @@
+// A simulated cluster with the default settings, whose members need time to apply an entry.
+import assert from 'node:assert/strict';
+import { test } from 'node:test';
+import type { Owner } from '../../src/admission/callers.js';
+import { CommandKind } from '../../src/kv/commands.js';
+import { promised, type RequestContext } from '../../src/member/api.js';
+import type { MemberError } from '../../src/member/errors.js';
+import { Member } from '../../src/member/member.js';
+import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
+import { del, rangeOf } from '../kv/support.js';
+import { Deployment } from '../member/self-managed-cluster.js';
+import type { Host } from '../simulation/cluster.js';
+
+const DEADLINE_MS = 2000;
+const BUSY: Owner = ['', '10.0.0.1', 1];
+const QUIET: Owner = ['', '10.0.0.1', 2];
+const REFUSED = 'MEMBER_TOO_MANY_REQUESTS';
+
+type Request = (member: Member, call: RequestContext) => Promise<unknown>;
+const PUT = PutRequest.encode({ key: 'k' });
+const UNLOCK = TxnRequest.encode({ compare: [{ key: 'lock' }], success: [del('lock')] });
+const put: Request = (member, call) =>
+  promised((done) => member.propose(CommandKind.put, PUT, call, done));
+const unlock: Request = (member, call) =>
+  promised((done) => member.txn(TxnRequest.decode(UNLOCK), UNLOCK, call, done));
+const get: Request = (member, call) =>
+  promised((done) => member.range(rangeOf({ key: 'k' }), call, done));
+
+/** @param capacity entries that a member applies per second */
+async function start(capacity: number) {
+  const { sim, voters } = await Deployment.start(undefined);
+  for (const host of voters) {
+    const { applier } = Member.inspect(sim.member(host));
+    const apply = applier.apply.bind(applier);
+    applier.apply = (entries) =>
+      sim.sleep((1000 * entries.length) / capacity).then(() => apply(entries));
+  }
+  const [leader, follower] = voters as [Host, Host];
+  const member = sim.member(follower);
+
+  /** Resolves to `ok`, `late` or the code of the error. */
+  const send = (request: Request, owner = BUSY): Promise<string> => {
+    const deadline = sim.scheduler.nowMs + DEADLINE_MS;
+    const call = {
+      budget: { ...MEMBER_BUDGET, owner },
+      get remainingMs() {
+        return deadline - sim.scheduler.nowMs;
+      },
+    };
+    return request(member, call).then(
+      () => (call.remainingMs >= 0 ? 'ok' : 'late'),
+      ({ code }: MemberError) => code,
+    );
+  };
+  /** Sends requests on schedule, whether or not earlier ones were answered. */
+  const offer = async (request: Request, perSecond: number, seconds: number, owner = BUSY) => {
+    const outcomes: Promise<string>[] = [];
+    for (let tick = 1; tick <= 50 * seconds; tick++) {
+      while (outcomes.length < (perSecond * tick) / 50) outcomes.push(send(request, owner));
+      await sim.sleep(20);
+    }
+    return Promise.all(outcomes);
+  };
+  const burst = (request: Request, count: number) =>
+    Promise.all(Array.from({ length: count }, () => send(request)));
+  const assertAllOk = async (...loads: Promise<string[]>[]): Promise<void> => {
+    const outcomes = await sim.finish('the load', Promise.all(loads));
+    assert.deepEqual(new Set(outcomes.flat()), new Set(['ok']));
+  };
+  return { sim, leader, follower, member, send, offer, burst, assertAllOk };
+}
+
+const countOf = (outcomes: string[], wanted: string) =>
+  outcomes.filter((outcome) => outcome === wanted).length;
+
+test('keeps answering at five times its capacity, and appends nothing that it refuses', async () => {
+  const { sim, member, offer, assertAllOk } = await start(300);
+  const { revision } = member;
+  const spike = offer(put, 1500, 12);
+  await sim.pass(12_000);
+  await assertAllOk(offer(put, 30, 1));
+  const outcomes = await spike;
+  // What has started before the overload was noticed is late.
+  const answered = countOf(outcomes.slice(4 * 1500), 'ok');
+  assert.ok(answered >= 0.9 * 8 * 300, `${answered} answers in 8 s`);
+  assert.ok(member.revision - revision <= 30 + outcomes.length - countOf(outcomes, REFUSED));
+
+  const { admission } = member.meters();
+  assert.deepEqual(admission.shedCaller, { user: '', host: BUSY[1] });
+  await sim.pass(60_000);
+  assert.equal(admission.shedCaller, null);
+});
+
+test('a flood delays neither a quiet client, nor the leases and locks of its own client', async () => {
+  const { sim, member, offer, assertAllOk } = await start(300);
+  const { id } = await sim.finish('the grant', member.leaseGrant(5, 0n));
+  const renew: Request = async (_, call) =>
+    assert.equal((await member.leaseKeepAlive(id, call)).ttlSeconds, 5);
+  const { term } = member;
+  const flood = offer(put, 1000, 8);
+  await sim.pass(3000);
+  await assertAllOk(offer(put, 10, 5, QUIET), offer(unlock, 10, 5), offer(renew, 1, 5));
+  assert.ok((await sim.finish('the flood', flood)).includes(REFUSED));
+  assert.equal(member.term, term);
+});
+
+test('refuses nothing of a closed loop with 1,000 calls at once', async () => {
+  const { send, assertAllOk } = await start(800);
+  const loop = async () => [await send(put), await send(put), await send(put), await send(put)];
+  await assertAllOk(...Array.from({ length: 1000 }, loop));
+});
+
+test('refuses nothing of a burst of 5,000 on an idle member', async () => {
+  const { burst, assertAllOk } = await start(3000);
+  await assertAllOk(burst(put, 5000), burst(get, 5000));
+});
+
+test('refuses nothing during an election', async () => {
+  const { sim, leader, offer, assertAllOk } = await start(10_000);
+  const loads = [offer(put, 500, 3), offer(get, 500, 3)];
+  await sim.pass(500);
+  sim.isolate(leader);
+  await assertAllOk(...loads);
+  assert.notEqual(sim.cluster.leader, leader);
+});
+
+test('refuses nothing over links with 200 ms of delay', async () => {
+  const { sim, offer, burst, assertAllOk } = await start(10_000);
+  sim.cluster.links.fate = () => [200];
+  const later = sim.sleep(2000).then(() => burst(put, 2000));
+  await assertAllOk(offer(put, 500, 3), offer(get, 500, 3), later);
+});
+
+test('refuses nothing while all disks pause for a second, and keeps its leader', async () => {
+  const { sim, leader, offer, assertAllOk } = await start(10_000);
+  const loads = [offer(put, 1000, 3), offer(get, 1000, 3)];
+  await sim.pass(500);
+  for (const { volume } of sim.members) volume.stalledUntilMs = sim.scheduler.nowMs + 1200;
+  await assertAllOk(...loads);
+  assert.equal(sim.cluster.leader, leader);
+});
+
+test('writes that were lost on the way to the leader do not keep later ones out', async () => {
+  const { sim, follower, offer, burst, assertAllOk } = await start(10_000);
+  const { links } = sim.cluster;
+  links.fate = (from) => (from === follower.index ? [] : [1]);
+  void burst(put, 200);
+  await sim.pass(50);
+  links.fate = () => [1];
+  await sim.pass(600);
+  await assertAllOk(offer(put, 500, 1));
+});
