@@ -1,11 +1,12 @@
 import type { Clock } from '../lib/clock.js';
-import { MAX_WAITING_REQUESTS } from '../lib/limits.js';
 import { CallerTree, MEMBER, type Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
 import type { Task, TurnScheduler } from './turn-scheduler.js';
 
-/** The weight that can run in a lane, and that can wait for it. A small request weighs 1. */
-export const MAX_WEIGHT = MAX_WAITING_REQUESTS / 2;
+/** The weight that can run in a lane. A small request weighs 1. */
+export const MAX_WEIGHT = 16_000;
+/** The weight behind which a request can wait. */
+const MAX_BACKLOG = 32_000;
 
 /**
  * The kinds of requests, with the weight that can run at once. Each kind has its own lane, so a
@@ -23,8 +24,6 @@ export const CAPACITIES = {
   /** Reads with several steps. Each holds its partial result in memory. */
   longLists: 3,
 } as const;
-
-export type RequestKind = keyof typeof CAPACITIES;
 
 /** How long running requests may delay each other before further ones wait in the queue. */
 const TARGET_DELAY_MS = 500;
@@ -55,35 +54,28 @@ export interface AdmissionOptions {
   readonly timeout: Error;
 }
 
-/** Decides whether a request starts, waits or is refused. See docs/decisions/0060. */
+/** Decides whether a request starts, waits or is refused. See docs/decisions/0050. */
 export class Admission {
   readonly lanes = Object.fromEntries(
     Object.entries(CAPACITIES).map(([kind, capacity]) => [kind, new Lane(this, capacity)]),
-  ) as Readonly<Record<RequestKind, Lane>>;
-  /** Recent refusals by user and host. */
-  #refusals = new CallerTree();
-  #countedSince = -Infinity;
+  ) as Record<keyof typeof CAPACITIES, Lane>;
+  /** The requests of all lanes that were refused. */
+  refusedCount = 0;
+  #lastRefusal: { readonly owner: Owner; readonly at: number } | null = null;
 
   constructor(readonly options: AdmissionOptions) {}
 
-  /** The number of refused requests of each kind. */
-  get refusals(): [kind: string, count: number][] {
-    return Object.entries(this.lanes).map(([kind, lane]) => [kind, lane.refusedCount]);
+  /** The caller of the latest refusal, if that is recent. Callers with a long backlog get them. */
+  get shedCaller(): Owner | null {
+    const last = this.#lastRefusal;
+    return last && this.options.clock.now() - last.at < REPORT_MS ? last.owner : null;
   }
 
-  /** The caller with the most refusals. Null if no request was refused recently. */
-  get shedCaller(): { readonly user: string; readonly host: string } | null {
-    const isRecent = this.options.clock.now() - this.#countedSince < 2 * REPORT_MS;
-    const host = isRecent ? this.#refusals.largest() : undefined;
-    return host ? { user: (host.whole?.name ?? '') as string, host: host.name as string } : null;
-  }
-
-  recordRefusal([user, host]: Owner, now: number): void {
-    if (now - this.#countedSince >= REPORT_MS) {
-      this.#refusals = new CallerTree();
-      this.#countedSince = now;
-    }
-    this.#refusals.at([user, host]).add(1);
+  /** Counts a refusal, and returns its error. */
+  refuse(owner: Owner, at: number): Error {
+    this.refusedCount++;
+    this.#lastRefusal = { owner, at };
+    return this.options.refusal;
   }
 
   /** Fails the waiting requests whose deadline has passed. Call it regularly. */
@@ -119,7 +111,6 @@ interface Waiter {
 class Lane {
   /** The weight of the requests that have started and not ended. */
   readonly running = new CallerTree();
-  refusedCount = 0;
   #refusedAt = -Infinity;
   /** The queue has only ids, so that a request that has expired does not stay in memory. */
   readonly #queue = new FairQueue<number>();
@@ -213,16 +204,14 @@ class Lane {
 
   /** The weight behind which a new request may wait. */
   #maxBacklog(leftMs: number, now: number): number {
-    if (!this.#isShedding(now)) return MAX_WEIGHT;
+    if (!this.#isShedding(now)) return MAX_BACKLOG;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
-    return Math.min(MAX_WEIGHT, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
+    return Math.min(MAX_BACKLOG, (weightPerMs * Math.max(0, leftMs - this.#neededMs)) / 2);
   }
 
   #refuse(owner: Owner, now: number): Error {
-    this.refusedCount++;
     this.#refusedAt = now;
-    this.admission.recordRefusal(owner, now);
-    return this.admission.options.refusal;
+    return this.admission.refuse(owner, now);
   }
 
   #begin(owner: Owner, weight: number, now: number): Leave {

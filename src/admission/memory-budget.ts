@@ -271,15 +271,12 @@ export class MemoryBudget {
   ): void {
     const unread = new CallerTree();
     for (const { owner, reservedBytes } of readers) unread.at(owner).add(reservedBytes);
-    const evictable = new CallerTree();
-    for (const { owner, reservedBytes } of slow) evictable.at(owner).add(reservedBytes);
+    const left = slow.toSorted((a, b) => b.reservedBytes - a.reservedBytes);
     while (!isEnough()) {
-      const user = this.#connections.get(unread.largest()?.name)?.owner[0];
-      const next = evictable.parts.get(user)?.largest();
-      const memory = this.#connections.get(next?.name);
-      if (!next || !memory) return;
-      unread.at(memory.owner).add(-next.amount);
-      next.add(-next.amount);
+      const user = unread.largestPart()?.name;
+      const memory = left.find(({ owner, isClosed }) => owner[0] === user && !isClosed);
+      if (!memory) return;
+      unread.at(memory.owner).add(-memory.reservedBytes);
       this.#record(memory, 'it does not read its responses');
       memory.evict();
     }

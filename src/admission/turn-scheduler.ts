@@ -29,17 +29,6 @@ export interface Slice {
 /** For work that no scheduler interrupts. */
 export const ENDLESS: Slice = { isOver: false };
 
-class Deadline implements Slice {
-  constructor(
-    private readonly clock: Pick<Clock, 'now'>,
-    private readonly end: number,
-  ) {}
-
-  get isOver(): boolean {
-    return this.clock.now() >= this.end;
-  }
-}
-
 class Lane {
   readonly queue = new FairQueue<{ readonly owner: Owner; readonly task: Task }>();
   isRunning = false;
@@ -95,7 +84,13 @@ export class TurnScheduler implements Slice {
 
   /** The time of a whole turn from now on, for a step that must progress also in full turns. */
   wholeTurn(): Slice {
-    return new Deadline(this.clock, this.clock.now() + TURN_MS);
+    const { clock } = this;
+    const end = clock.now() + TURN_MS;
+    return {
+      get isOver() {
+        return clock.now() >= end;
+      },
+    };
   }
 
   /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */

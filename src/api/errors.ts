@@ -80,7 +80,6 @@ const STATUSES: Readonly<
   // etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends.
   MEMBER_TOO_MANY_REQUESTS: TOO_MANY_REQUESTS,
   MEMBER_REQUEST_TOO_LARGE: { code: Status.INVALID_ARGUMENT, message: EtcdError.requestTooLarge },
-  MEMBER_TOO_MANY_WATCHES: etcd(Status.RESOURCE_EXHAUSTED, 'too many watches'),
   MEMBER_STOPPED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_NOT_LEADER: etcd(Status.FAILED_PRECONDITION, 'not leader'),
   MEMBER_BAD_TRANSFEREE: etcd(Status.FAILED_PRECONDITION, 'bad leader transferee'),

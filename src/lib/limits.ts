@@ -44,13 +44,8 @@ export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
  */
 export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 
-/**
- * The most proposals, and the most reads, that wait for a leader. A member divides the same limits
- * among its users, so it refuses the busiest user before consensus refuses any request.
- */
+/** Limits the reads and the membership changes that wait for a leader, whoever has sent them. */
 export const MAX_WAITING_REQUESTS = 50_000;
-/** The most bytes of these proposals. */
-export const MAX_WAITING_BYTES = 64 * 1024 * 1024;
 
 /** bcrypt ignores what is longer. */
 export const MAX_PASSWORD_BYTES = 72;

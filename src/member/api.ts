@@ -91,7 +91,8 @@ export interface MemberApi {
   stagesOf(call: RequestProgress, begunAt: number, endedAt: number): RequestStages;
 
   /**
-   * Appends a write to the log and calls back when this member has applied it.
+   * Appends a write to the log and calls back when this member has applied it. If the member is
+   * overloaded, it may call back before this method returns.
    *
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
    * @param decoded the request, if it is a deletion or a put with `ignore_value`, for its cost
@@ -133,7 +134,7 @@ export interface MemberApi {
    * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`,
    * `onCompacted` or `onFailed`.
    *
-   * @throws MemberError MEMBER_TOO_MANY_WATCHES, MEMBER_STOPPED
+   * @throws MemberError MEMBER_STOPPED
    */
   watch(request: WatchRequest, listener: WatchListener): Watch;
 

@@ -38,7 +38,6 @@ export class InconsistentError extends RaftkvError {
  * | MEMBER_NO_LEADER              | no                                              |
  * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended             |
  * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended             |
- * | MEMBER_TOO_MANY_WATCHES       | does not concern writes                         |
  * | MEMBER_REPAIRING              | no                                              |
  * | MEMBER_STOPPED                | unknown for a pending write; no for a new one   |
  * | all other codes               | no: the request was rejected, or is not a write |
@@ -50,7 +49,6 @@ export type MemberErrorCode =
   | 'MEMBER_NO_LEADER'
   | 'MEMBER_TOO_MANY_REQUESTS'
   | 'MEMBER_REQUEST_TOO_LARGE'
-  | 'MEMBER_TOO_MANY_WATCHES'
   | 'MEMBER_STOPPED'
   | 'MEMBER_NOT_LEADER'
   | 'MEMBER_BAD_TRANSFEREE'
@@ -101,3 +99,7 @@ export const OVERLOADED = new MemberError(
   'MEMBER_TOO_MANY_REQUESTS',
   'the member cannot finish the request in time; send fewer requests',
 );
+
+export function stoppedError(): MemberError {
+  return new MemberError('MEMBER_STOPPED', 'the member has stopped');
+}

@@ -12,7 +12,7 @@ import { MemberAuth, Tokens } from './auth.js';
 import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
-import { MemberError } from './errors.js';
+import { stoppedError } from './errors.js';
 import { Checkpoints } from './leases/checkpoints.js';
 import { Leases } from './leases/leases.js';
 import { Lessor } from './leases/lessor.js';
@@ -300,7 +300,7 @@ export function wire(
 
   /** Fails all pending requests and closes the watches, so that clients use another member. */
   function releaseClients(): void {
-    local.admission.failAll(new MemberError('MEMBER_STOPPED', 'the member has stopped'));
+    local.admission.failAll(stoppedError());
     pending.failAll();
     applier.waiters.failAll();
     leases.failAll();

@@ -161,16 +161,16 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
     'Slow commands, see --warning-apply-duration.',
     meters.slowApplies,
   );
-  const { refusals, shedCaller } = meters.admission;
+  const { shedCaller } = meters;
   out.counter(
     'raftkv_requests_shed_total',
     'Requests that were refused because they could not finish in time.',
-    refusals.map(([kind, count]) => [{ kind }, count]),
+    meters.shedRequests,
   );
   out.gauge(
     'raftkv_shed_caller',
-    'The caller with the most recent refusals.',
-    shedCaller ? [[shedCaller, 1]] : [],
+    'The caller of the latest such request, for 30 s.',
+    shedCaller ? [[{ user: shedCaller[0] ?? '', host: shedCaller[1] }, 1]] : [],
   );
   const { slow, failed } = meters.readIndexes;
   out.counter(

@@ -113,16 +113,9 @@ export class RaftNode {
 
   /**
    * Proposes a command to the leader: this member or another one. `done` is called exactly once.
-   *
-   * @param usesReserve an overloaded leader accepts it somewhat beyond its limits
    */
-  propose(
-    payload: Buffer,
-    deadline: number,
-    done: (outcome: ProposalOutcome) => void,
-    usesReserve = false,
-  ): void {
-    this.#raft.waiting.addProposal({ payload, deadline, done, usesReserve });
+  propose(payload: Buffer, deadline: number, done: (outcome: ProposalOutcome) => void): void {
+    this.#raft.waiting.addProposal({ payload, deadline, done });
     if (this.#raft.stopped) this.#raft.waiting.failAll();
     else this.#raft.scheduleTurn();
   }

@@ -22,7 +22,7 @@ export interface RaftOptions {
   readonly maxLogBytes: number;
   /** Maximum size of the entries in one AppendEntries, unless it is a single larger one. */
   readonly maxAppendBytes: number;
-  /** A leader rejects proposals while more bytes are not committed. */
+  /** A leader rejects proposals while this and `maxLogBytes` together are not applied. */
   readonly maxUncommittedBytes: number;
   /** Number of messages with entries that are sent to a peer without waiting for a reply. */
   readonly maxInflightAppends: number;

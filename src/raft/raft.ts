@@ -232,11 +232,6 @@ export class Raft {
     return Math.max(this.commitIndex, this.announcedIndex);
   }
 
-  /** Bytes of log entries that are not committed. */
-  get uncommittedBytes(): number {
-    return this.log.bytesBetween(this.commitIndex, this.log.lastIndex);
-  }
-
   /**
    * Entries that wait for the state machine fill the log. Accepting more would exhaust the memory.
    */

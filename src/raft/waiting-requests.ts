@@ -1,5 +1,5 @@
-import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../lib/limits.js';
-import { OverloadedError, StoppedError } from './errors.js';
+import { MAX_WAITING_REQUESTS } from '../lib/limits.js';
+import { StoppedError } from './errors.js';
 import type { LogIndex, Term } from './messages.js';
 
 /**
@@ -18,8 +18,6 @@ export interface WaitingProposal {
   /** When (clock, ms) it expires if it was not sent. */
   readonly deadline: number;
   readonly done: (outcome: ProposalOutcome) => void;
-  /** See `proposalRefusal`. */
-  readonly usesReserve?: boolean;
 }
 
 export interface WaitingRead {
@@ -35,7 +33,6 @@ export interface WaitingRead {
 export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
-  #bytes = 0;
   /**
    * When (clock, ms) the next message to the leader may be sent, after the leader has rejected one.
    */
@@ -46,15 +43,7 @@ export class WaitingRequests {
   }
 
   addProposal(proposal: WaitingProposal): void {
-    if (this.#proposals.length >= MAX_WAITING_REQUESTS || this.#bytes >= MAX_WAITING_BYTES) {
-      const error = new OverloadedError(
-        `${this.#proposals.length} proposals are waiting; try again later`,
-      );
-      proposal.done({ kind: 'refused', error });
-      return;
-    }
     this.#proposals.push(proposal);
-    this.#bytes += proposal.payload.length;
   }
 
   addRead(read: WaitingRead): void {
@@ -65,7 +54,6 @@ export class WaitingRequests {
   takeProposals(): WaitingProposal[] {
     const taken = this.#proposals;
     this.#proposals = [];
-    this.#bytes = 0;
     return taken;
   }
 

@@ -86,10 +86,9 @@ test('keeps answering at five times its capacity, and appends nothing that it re
   assert.ok(answered >= 0.9 * 8 * 300, `${answered} answers in 8 s`);
   assert.ok(member.revision - revision <= 30 + outcomes.length - countOf(outcomes, REFUSED));
 
-  const { admission } = member.meters();
-  assert.deepEqual(admission.shedCaller, { user: '', host: BUSY[1] });
+  assert.deepEqual(member.meters().shedCaller, BUSY);
   await sim.pass(60_000);
-  assert.equal(admission.shedCaller, null);
+  assert.equal(member.meters().shedCaller, null);
 });
 
 test('a flood delays neither a quiet client, nor the leases and locks of its own client', async () => {

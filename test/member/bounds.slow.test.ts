@@ -2,37 +2,13 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
 import { TURN_MS } from '../../src/admission/turn-scheduler.js';
-import { MemberError } from '../../src/member/errors.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { bufferBytes, collectGarbage } from '../api/heap.js';
 import { until } from '../until.js';
 import { memberHome, peers, put, startLeader } from './support.js';
-
-test('a member without a leader limits the number of pending writes', async (t) => {
-  const home = await memberHome(t, [1n, 2n, 3n]);
-  const { member } = await home.start();
-  const request = PutRequest.encode({ key: 'k' });
-  const codes = new Map<string, number>();
-  const count = (error: Error | null) => {
-    const code = error instanceof MemberError ? error.code : 'none';
-    codes.set(code, (codes.get(code) ?? 0) + 1);
-  };
-  for (let i = 0; i < MAX_WAITING_REQUESTS + 1000; i++) {
-    member.propose(CommandKind.put, request, {}, count);
-  }
-  await new Promise((resolve) => setImmediate(resolve));
-  assert.ok((codes.get('MEMBER_TOO_MANY_REQUESTS') ?? 0) >= 1000, JSON.stringify([...codes]));
-  await member.stop();
-  assert.equal(
-    [...codes.values()].reduce((a, b) => a + b),
-    MAX_WAITING_REQUESTS + 1000,
-    'each write has one result',
-  );
-});
 
 test('a follower keeps at most 64 MiB of forwarded writes in memory', async (t) => {
   const term = 5;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { CommandKind, decodeCommand } from '../../src/kv/commands.js';
+import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
@@ -9,7 +9,7 @@ import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
-import { lead, LONG_ELECTION_TIMEOUT, memberHome, peers, startLeader } from './support.js';
+import { memberHome, startLeader } from './support.js';
 
 const LARGE_PUT = PutRequest.encode({ key: 'k', value: Buffer.alloc(256 * 1024) });
 
@@ -58,28 +58,10 @@ test('callers without credentials get a small part of the pending writes', async
   assert.equal(refused[0], 'MEMBER_TOO_MANY_REQUESTS');
 });
 
-test('a leader that has too much uncommitted refuses only the user who has much', async (t) => {
-  const raft = { ...defaultRaftOptions, maxUncommittedBytes: 1024 * 1024 };
-  const { member } = await startLeader(t, { raft });
+test('the writes of one user do not fill the log of the leader for another', async (t) => {
+  const limits = { maxUncommittedBytes: 1024 * 1024, maxLogBytes: 1024 * 1024 };
+  const { member } = await startLeader(t, { raft: { ...defaultRaftOptions, ...limits } });
   const [bob, alice] = [putsOf(member, 'bob', 40), putsOf(member, 'alice', 1)];
   await until('all have ended', () => bob.length + alice.length === 41);
   assert.deepEqual([bob[0], alice], ['MEMBER_TOO_MANY_REQUESTS', ['done']]);
-});
-
-test('a follower asks an overloaded leader for its reserve, once', async (t) => {
-  const asked: boolean[] = [];
-  const transport = peers({
-    forwardProposals: async (_leader, { term, proposals, usesReserve }) => {
-      const isPut = proposals.some((payload) => decodeCommand(payload).kind === CommandKind.put);
-      if (isPut) asked.push(usesReserve);
-      return { term, firstIndex: 0, notLeader: false };
-    },
-  });
-  const { member } = await (
-    await memberHome(t, [1n, 2n, 3n])
-  ).start(transport, LONG_ELECTION_TIMEOUT);
-  await lead(member, 2n, 1, 1);
-  const outcomes = putsOf(member, 'alice', 1);
-  await until('the put has ended', () => outcomes.length === 1);
-  assert.deepEqual([...outcomes, ...asked], ['MEMBER_TOO_MANY_REQUESTS', false, true]);
 });

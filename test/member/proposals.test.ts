@@ -95,7 +95,7 @@ function pendingWrite(): {
   const done: Done<KvResult> = (error) => void errors.push(error);
   const sequence = pending.add(done, 1_000, 4);
   let sent = 0;
-  pending.keep(sequence, 10, () => sent++);
+  pending.keep(sequence, () => sent++);
   return { pending, sequence, errors, sent: () => sent };
 }
 
@@ -128,30 +128,4 @@ test('fails a write that only the previous leader had appended, when the next le
     errors.map((error) => (error as { code: string }).code),
     ['MEMBER_LEADER_CHANGED'],
   );
-});
-
-test('an appended write leaves its memory to writes that may have to be sent again', () => {
-  const pending = new PendingProposals(7);
-  const [appended, lost] = [pending.add(() => {}, 1_000, 4), pending.add(() => {}, 1_000, 4)];
-  const sent: number[] = [];
-  pending.keep(appended, 40 * 2 ** 20, () => sent.push(appended));
-  pending.onAppendResult(appended, { kind: 'appended', index: 9, term: 4 });
-  pending.keep(lost, 40 * 2 ** 20, () => sent.push(lost));
-  pending.onAppendResult(lost, { kind: 'unknown', term: 4 });
-  pending.onApplied({ term: 5 }, null, null);
-  assert.deepEqual(sent, [lost]);
-});
-
-test('fails a lost write that was too large to keep, when the next leader commits an entry', () => {
-  const errors: unknown[] = [];
-  const pending = new PendingProposals(7);
-  const sequence = pending.add(
-    (error) => void errors.push((error as { code?: string }).code),
-    1_000,
-    4,
-  );
-  pending.keep(sequence, Infinity, () => assert.fail('it was not kept'));
-  pending.onAppendResult(sequence, { kind: 'unknown', term: 4 });
-  pending.onApplied({ term: 5 }, null, null);
-  assert.deepEqual(errors, ['MEMBER_LEADER_CHANGED']);
 });

@@ -60,14 +60,7 @@ test('limits the values that transactions copy and read', async (t) => {
 
   // Each is within the limit, but together they are too much. The conditions keep the test cheap.
   const failing = { compare: [{ key: 'k0', target: Target.VERSION }], success: copies(4) };
-  const outcomes = await Promise.allSettled(times(3, () => txn(member, failing)));
-  assert.deepEqual(
-    outcomes.map((outcome) =>
-      outcome.status === 'rejected' ? (outcome.reason as { code: string }).code : 'applied',
-    ),
-    ['applied', 'applied', 'MEMBER_TOO_MANY_REQUESTS'],
-  );
-  await txn(member, failing);
+  assert.equal(await startedAtOnce(member, 4, () => txn(member, failing)), 3);
   assert.equal((await txn(member, { success: copies(1) })).revision, revision + 1);
 });
 

@@ -48,7 +48,8 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
 });
 
 const initialMeters: MemberMeters = {
-  admission: { refusals: [['writes', 0]], shedCaller: { user: '', host: '10.0.0.7' } },
+  shedRequests: 0,
+  shedCaller: ['', '10.0.0.7', 1],
   recentLeaders: [],
   automaticRestore: undefined,
   leaderChanges: 0,

@@ -1,14 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
+import { MAX_WAITING_REQUESTS } from '../../src/lib/limits.js';
 import { mayFollow } from '../../src/raft/configuration.js';
-import { OverloadedError } from '../../src/raft/errors.js';
 import type { LogIndex } from '../../src/raft/messages.js';
 import { type ProposalOutcome, WaitingRequests } from '../../src/raft/waiting-requests.js';
 
-function proposal(into: ProposalOutcome[], deadline = Infinity, bytes = 1) {
+function proposal(into: ProposalOutcome[], deadline: number) {
   return {
-    payload: Buffer.alloc(bytes),
+    payload: Buffer.alloc(1),
     deadline,
     done: (outcome: ProposalOutcome) => into.push(outcome),
   };
@@ -32,29 +31,13 @@ test('drops expired requests, and keeps the order of the others', () => {
   assert.equal(waiting.isEmpty, true);
 });
 
-test('rejects requests beyond the limit at once', () => {
+test('rejects reads beyond the limit at once', () => {
   const waiting = new WaitingRequests();
-  const outcomes: ProposalOutcome[] = [];
   const reads: (LogIndex | null)[] = [];
   for (let count = 0; count <= MAX_WAITING_REQUESTS; count++) {
-    waiting.addProposal(proposal(outcomes));
     waiting.addRead({ deadline: Infinity, done: (index) => reads.push(index) });
   }
   assert.deepEqual(reads, [null]);
-  assert.equal(outcomes.length, 1);
-  assert.ok(outcomes[0]?.kind === 'refused' && outcomes[0].error instanceof OverloadedError);
-});
-
-test('rejects proposals beyond the limit of bytes', () => {
-  const waiting = new WaitingRequests();
-  const outcomes: ProposalOutcome[] = [];
-  waiting.addProposal(proposal(outcomes, Infinity, MAX_WAITING_BYTES));
-  assert.equal(outcomes.length, 0);
-  waiting.addProposal(proposal(outcomes));
-  assert.equal(outcomes.length, 1);
-  waiting.takeProposals();
-  waiting.addProposal(proposal(outcomes));
-  assert.equal(outcomes.length, 1, 'there is room again');
 });
 
 test('rejects two changed voters, no voters, and a member in both lists', () => {

@@ -8,7 +8,6 @@ import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import type { Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
-import { MemberError } from '../../member/errors.js';
 import { WATCH_BYTES } from '../../member/watches/watch.js';
 import {
   type WatchCreateRequest,
@@ -69,9 +68,6 @@ export function watchService(
   return { unary: new Map(), streams: new Map([[WatchService.Watch.path, open]]) };
 }
 
-/** The limit for watches on one stream. Compacted watches count until the client cancels them. */
-const MAX_WATCHES_PER_STREAM = 100_000;
-
 /** The watch id in responses for rejected watches, and for the progress of the whole stream. */
 const NO_WATCH = -1n;
 const EMPTY_KEY = '\0';
@@ -81,7 +77,6 @@ const REFUSALS = {
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
   memory: 'etcdserver: too many watches, the memory for clients is short',
-  tooMany: `etcdserver: too many watches on this stream, at most ${MAX_WATCHES_PER_STREAM}`,
 } as const;
 
 /** What a stream needs of its service. */
@@ -177,15 +172,7 @@ export class WatchStream implements StreamListener {
       noDelete,
       owner: this.call.budget.owner,
     };
-    try {
-      watch.source = member.watch(wanted, watch);
-    } catch (thrown) {
-      if (!(thrown instanceof MemberError) || thrown.code !== 'MEMBER_TOO_MANY_WATCHES') {
-        throw thrown;
-      }
-      this.#refuse(statusOf(thrown, this.context.logger).message, revision);
-      return;
-    }
+    watch.source = member.watch(wanted, watch);
     this.#watches.set(watch.watchId, watch);
     this.#unchecked.add(watch);
     this.#activeCount++;
@@ -197,8 +184,7 @@ export class WatchStream implements StreamListener {
   #refusalOf({ key, rangeEnd }: KeyRange, watchId: bigint): string | null {
     if (rangeEnd !== '' && rangeEnd !== FROM_KEY && rangeEnd <= key) return REFUSALS.emptyRange;
     if (watchId !== 0n && this.#watches.has(watchId)) return REFUSALS.duplicateId;
-    if (!this.call.budget.mayGrow) return REFUSALS.memory;
-    return this.#watches.size >= MAX_WATCHES_PER_STREAM ? REFUSALS.tooMany : null;
+    return this.call.budget.mayGrow ? null : REFUSALS.memory;
   }
 
   /** The status if the caller may not read the range; null: it may. */

@@ -24,7 +24,7 @@ import {
   type RequestContext,
 } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { MemberError } from '../errors.js';
+import { MemberError, stoppedError } from '../errors.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
@@ -149,7 +149,7 @@ export class Leases {
   }
 
   failAll(): void {
-    for (const pending of this.#pending) this.#end(pending, stopped());
+    for (const pending of this.#pending) this.#end(pending, stoppedError());
   }
 
   /** Ends the requests whose deadline has passed, or whose caller has gone away. */
@@ -174,7 +174,7 @@ export class Leases {
   #askLeader(request: LeaseTimeRequest, call: RequestContext): Promise<number> {
     const { remainingMs = Infinity, budget = MEMBER_BUDGET } = call;
     const { clock, consensus, admission, requestTimeoutMs } = this.context;
-    if (consensus.isStopped) throw stopped();
+    if (consensus.isStopped) throw stoppedError();
     const now = clock.now();
     const deadline = now + Math.min(requestTimeoutMs, remainingMs);
     return promised((done) => {
@@ -256,8 +256,4 @@ function minLeaseTtlSeconds(electionTimeoutMs: number): number {
 /** The field `keys` of LeaseTimeToLiveResponse. */
 function writeKey(writer: WireWriter, key: KeyString): void {
   writer.content(5, bytesOf(key));
-}
-
-function stopped(): MemberError {
-  return new MemberError('MEMBER_STOPPED', 'the member has stopped');
 }

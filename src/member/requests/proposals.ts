@@ -4,10 +4,7 @@ import { SeededMap } from '../../lib/seeded-map.js';
 import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { Done } from '../api.js';
-import { MemberError } from '../errors.js';
-
-/** Memory for commands that may have to be sent again. Beyond it a command is sent only once. */
-const MAX_KEPT_BYTES = 64 * 1024 * 1024;
+import { MemberError, stoppedError } from '../errors.js';
 
 /** The result of commands that return nothing. */
 const EMPTY_RESULT: KvResult = { revision: 0, body: Buffer.alloc(0) };
@@ -24,13 +21,7 @@ interface Pending {
   /** The term of the leader that has, or may have, appended it; 0: not sent yet. */
   sentTerm: number;
   /** Null: it is never sent again. */
-  kept: Kept | null;
-}
-
-/** A command that can be sent again. */
-interface Kept {
-  readonly sizeBytes: number;
-  readonly send: () => void;
+  resend: (() => void) | null;
 }
 
 /**
@@ -46,7 +37,6 @@ export class PendingProposals {
   failed = 0;
   #nextSequence = 1;
   readonly #pending = new SeededMap<number, Pending>();
-  #keptBytes = 0;
   /** Commands with a lower sequence may be part of an installed snapshot. */
   #unseenBefore = 0;
   /** The term of the last applied entry. */
@@ -61,7 +51,7 @@ export class PendingProposals {
   /** @returns the sequence of the proposal */
   add(done: Done<KvResult>, deadline: number, term: number): number {
     const sequence = this.#nextSequence++;
-    this.#pending.set(sequence, { done, deadline, term, sentTerm: 0, kept: null });
+    this.#pending.set(sequence, { done, deadline, term, sentTerm: 0, resend: null });
     return sequence;
   }
 
@@ -69,11 +59,9 @@ export class PendingProposals {
    * Keeps `send` until a leader has confirmed the append, to send the command again if it is lost.
    * `send` must check the deadline.
    */
-  keep(sequence: number, sizeBytes: number, send: () => void): void {
+  keep(sequence: number, send: () => void): void {
     const pending = this.#pending.get(sequence);
-    if (!pending || this.#keptBytes + sizeBytes > MAX_KEPT_BYTES) return;
-    this.#keptBytes += sizeBytes;
-    pending.kept = { sizeBytes, send };
+    if (pending) pending.resend = send;
   }
 
   has(sequence: number): boolean {
@@ -93,7 +81,7 @@ export class PendingProposals {
     if (outcome.kind === 'refused') {
       this.#end(sequence, pending, refusal(outcome.error));
     } else if (outcome.kind === 'appended' || outcome.kind === 'unknown') {
-      if (outcome.kind === 'appended') this.#discardCommand(pending);
+      if (outcome.kind === 'appended') pending.resend = null;
       pending.sentTerm = outcome.term;
       this.#retryOrFailIfLost(sequence, pending);
     }
@@ -136,12 +124,12 @@ export class PendingProposals {
     ) {
       return;
     }
-    if (!pending.kept) {
+    if (!pending.resend) {
       const text = 'the leader changed before the proposal was committed';
       this.#end(sequence, pending, new MemberError('MEMBER_LEADER_CHANGED', text));
     } else {
       pending.sentTerm = 0;
-      pending.kept.send();
+      pending.resend();
     }
   }
 
@@ -165,14 +153,8 @@ export class PendingProposals {
     }
   }
 
-  #discardCommand(pending: Pending): void {
-    this.#keptBytes -= pending.kept?.sizeBytes ?? 0;
-    pending.kept = null;
-  }
-
   #end(sequence: number, pending: Pending, error: Error | null, result?: KvResult): void {
     this.#pending.delete(sequence);
-    this.#discardCommand(pending);
     if (error instanceof MemberError) this.failed++;
     if (error || !result) pending.done(error);
     else pending.done(null, result);
@@ -193,7 +175,7 @@ export function writeRefusal(
   requestBytes: number,
   maxRequestBytes: number,
 ): MemberError | null {
-  if (consensus.isStopped) return new MemberError('MEMBER_STOPPED', 'the member has stopped');
+  if (consensus.isStopped) return stoppedError();
   if (consensus.needsSnapshot) {
     return new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
   }

@@ -1,13 +1,10 @@
-import { type Leave, MAX_WEIGHT } from '../../admission/admission.js';
-import { MEMBER, type Owner } from '../../admission/callers.js';
+import type { Leave } from '../../admission/admission.js';
 import type { MemberError } from '../errors.js';
 import type { KvError } from '../../kv/errors.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
-import { OverloadedError } from '../../raft/errors.js';
-import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftNode } from '../../raft/node.js';
 import { type Done, leaving, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
@@ -19,8 +16,11 @@ import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
 /** The writes of callers without credentials weigh more, because each user can be one of them. */
 const UNAUTHENTICATED_FACTOR = 16;
-/** Callers whose running writes weigh at most this much may use the reserve of the leader. */
-const MAX_RESERVE_WEIGHT = MAX_WEIGHT / 8;
+/**
+ * The part of the leader's limit that the writes of one member can take. So the members slow down
+ * their busiest callers before the leader, which does not know callers, refuses anybody.
+ */
+const LOG_PART = 1 / 4;
 
 /**
  * Turns a write into a command, and proposes it to the leader. All writes take this way, except
@@ -58,24 +58,36 @@ export class Proposer {
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
-    const { clock, consensus, admission } = this.context;
+    const { clock, consensus, admission, raft } = this.context;
     const cost = estimateCost(this.context.kv(), decoded, call.caller ?? null);
     const maxRequestBytes = COMMANDS[kind].isSizeLimited ? this.context.maxRequestBytes : Infinity;
     const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
     if (invalid) return this.#refuse(invalid, done);
 
+    // Other members accept the administration of users and roles only with a user
+    // (`admitForwardedCommand`).
+    const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
+    // Taken before the write waits, so that a change of users in the meantime rejects it.
+    const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
     const start = (leave: Leave): void => {
       const refusal =
         this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
         capabilityRefusal(kind, this.context.kv().commandVersion);
-      if (!refusal) return this.#send(kind, request, call, now, leaving(leave, done));
-      leave(false);
-      this.#refuse(refusal, done);
+      if (refusal) {
+        leave(false);
+        return this.#refuse(refusal, done);
+      }
+      const deadline = now + this.context.requestTimeoutMs;
+      const timed = this.durations.timed(metricNameOf(kind, request), leaving(leave, done), now);
+      const sequence = this.pending.add(timed, deadline, consensus.term);
+      const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
+      this.#send(sequence, payload, call, deadline);
     };
     const lane = admission.lanes[isUrgent(kind, decoded) ? 'urgentWrites' : 'writes'];
     const factor = call.budget?.owner[0] === null ? UNAUTHENTICATED_FACTOR : 1;
-    const weight = factor * weighWrite(request.length, cost);
+    const weight =
+      factor * weighWrite(cost, request.length / (LOG_PART * raft.maxUncommittedBytes));
     lane.enter(call, weight, now, start, (error) => {
       this.#refused++;
       done(error);
@@ -91,53 +103,20 @@ export class Proposer {
     else refuse();
   }
 
-  /** @param arrivedAt clock reading (ms) */
-  #send(
-    kind: CommandKind,
-    request: Uint8Array,
-    call: RequestContext,
-    arrivedAt: number,
-    done: Done<KvResult>,
-  ): void {
-    const { clock, consensus, requestTimeoutMs } = this.context;
+  #send(sequence: number, payload: Buffer, call: RequestContext, deadline: number): void {
+    const { clock } = this.context;
     const { pending } = this;
-    const deadline = arrivedAt + requestTimeoutMs;
     call.onStep?.('Send raft proposal');
-    const timed = this.durations.timed(metricNameOf(kind, request), done, arrivedAt);
-    const sequence = pending.add(timed, deadline, consensus.term);
-    // Other members accept the administration of users and roles only with a user
-    // (`admitForwardedCommand`).
-    const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    const payload = encodeCommand(
-      kind,
-      pending.bootId,
-      sequence,
-      request,
-      caller ? withRevision(this.context.kv().auth, caller) : null,
-    );
-    const now = clock.now();
-    const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
-    const send = (usesReserve = false, sentAt = clock.now()): void => {
-      if (sentAt >= sendBefore) return;
+    const sendBefore = Math.min(deadline, clock.now() + (call.remainingMs ?? Infinity));
+    const send = (): void => {
+      if (clock.now() >= sendBefore) return;
       call.logIndex = Infinity;
-      const onOutcome = (outcome: ProposalOutcome): void => {
+      this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
-        // The leader does not know whose writes have overloaded it.
-        const isOverload = outcome.kind === 'refused' && outcome.error instanceof OverloadedError;
-        if (isOverload && !usesReserve && this.#hasLittleRunning(call.budget?.owner)) send(true);
-        else pending.onAppendResult(sequence, outcome);
-      };
-      this.node.propose(payload, sendBefore, onOutcome, usesReserve);
+        pending.onAppendResult(sequence, outcome);
+      });
     };
-    pending.keep(sequence, payload.length, send);
-    send(false, now);
-  }
-
-  /** Whether the user has no more than one large write. Without users, whether the host has. */
-  #hasLittleRunning([user, host]: Owner = MEMBER): boolean {
-    const own = this.context.admission.lanes.writes.running.find(
-      user === '' ? [user, host] : [user],
-    );
-    return (own?.amount ?? 0) <= MAX_RESERVE_WEIGHT;
+    pending.keep(sequence, send);
+    send();
   }
 }

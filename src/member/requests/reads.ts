@@ -15,7 +15,7 @@ import { type Done, promised, type RequestContext } from '../api.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
 import type { MemberContext } from '../context.js';
-import { MemberError } from '../errors.js';
+import { MemberError, stoppedError } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
 
 /** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
@@ -90,7 +90,7 @@ export class ReadBarrier {
 }
 
 function errorOf(end: 'late' | 'stopped'): MemberError {
-  if (end === 'stopped') return new MemberError('MEMBER_STOPPED', 'the member has stopped');
+  if (end === 'stopped') return stoppedError();
   return new MemberError('MEMBER_TIMEOUT', 'the read was not confirmed and applied in time');
 }
 

@@ -3,7 +3,6 @@ import { KvError } from '../../kv/errors.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import { MAX_WEIGHT } from '../../admission/admission.js';
 import { CommandKind } from '../../kv/commands.js';
-import { MAX_WAITING_BYTES, MAX_WAITING_REQUESTS } from '../../lib/limits.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 
@@ -22,21 +21,25 @@ export function estimateCost(
 ): WriteCost {
   if (!write) return NO_COST;
   const cost = kv.costOf(write);
-  if (cost.refusal === null && weighWrite(0, cost) === 1) return cost;
+  if (cost.refusal === null && weighWrite(cost) === 1) return cost;
   // The cost would reveal the size of keys. Only applying the write can deny it, because this
   // member may lag.
   return isPermitted(kv, write, caller) ? cost : NO_COST;
 }
 
-/** The weight of a write for admission control. */
-export function weighWrite(requestBytes: number, cost: WriteCost): number {
+/**
+ * The weight of a write for admission control.
+ *
+ * @param sizePart the part of the lane that the size of its request fills
+ */
+export function weighWrite(cost: WriteCost, sizePart = 0): number {
   const part = Math.max(
+    sizePart,
     cost.copiedBytes / FULL_COPIED_BYTES,
     cost.readBytes / FULL_READ_BYTES,
     cost.visitedKeys / FULL_VISITED_KEYS,
   );
-  const bySize = (requestBytes * MAX_WAITING_REQUESTS) / MAX_WAITING_BYTES;
-  return Math.ceil(Math.max(1, bySize, part * MAX_WEIGHT));
+  return Math.max(1, Math.round(part * MAX_WEIGHT));
 }
 
 /** Whether a write must not wait behind puts. A lock is released by deleting its key. */

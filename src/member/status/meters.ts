@@ -1,4 +1,3 @@
-import type { Admission } from '../../admission/admission.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { exponentialBounds, Histogram, type OutcomeHistograms } from '../../lib/histogram.js';
 import type { MaintenanceApi, MembershipApi } from '../api.js';
@@ -67,7 +66,8 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Writes that were rejected, lost or timed out. */
     failedProposals: proposer.failedCount,
     readIndexes: barrier.counts,
-    admission: context.admission as Pick<Admission, 'refusals' | 'shedCaller'>,
+    shedRequests: context.admission.refusedCount,
+    shedCaller: context.admission.shedCaller,
     keys: kv.liveKeys,
     /** -1 before the first compaction. */
     compactRevision: kv.compactRevision,

@@ -9,7 +9,7 @@ import { FairQueue } from '../../admission/fair-queue.js';
 import type { Random } from '../../lib/random.js';
 import { ENDLESS, type Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
-import { MemberError } from '../errors.js';
+import { stoppedError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
 import { HeldHistory } from './held-history.js';
 import { LargeRevisions } from './large-revisions.js';
@@ -22,8 +22,6 @@ import {
 } from './watch.js';
 import { WatchIndex } from './watch-index.js';
 
-/** The limit on the memory of all watches of a member. */
-const MAX_WATCH_BYTES = 512 * 1024 * 1024;
 /** The clock is read once for this many watches or changes, because that path is hot. */
 const STEPS_PER_CLOCK_READING = 8;
 
@@ -31,7 +29,6 @@ const STEPS_PER_CLOCK_READING = 8;
 type WatchedKeys = Pick<KvStateMachine, 'revision' | 'compactRevision' | 'changes'>;
 
 export interface HubOptions {
-  readonly maxWatchBytes?: number;
   /** Absent: deterministic, for tests. */
   readonly random?: Random;
   readonly clock?: Pick<Clock, 'now'>;
@@ -68,25 +65,17 @@ export class WatchHub {
   #notifying: Steps<void> | null = null;
   readonly #slice: Slice;
   #steps = 0;
-  #watchBytes = 0;
   #isClosed = false;
   /** The number of watches that are not over. */
   size = 0;
   /** Events that listeners have taken, counted once per watch. */
   sentEvents = 0;
   readonly mayHaveWork = new Condition();
-  readonly #maxWatchBytes: number;
   readonly #turnChanges: number;
   readonly #now: () => number;
 
   constructor(kv: WatchedKeys, options: HubOptions = {}) {
-    const {
-      maxWatchBytes = MAX_WATCH_BYTES,
-      random = null,
-      clock,
-      turnChanges = TURN_CHANGES,
-    } = options;
-    this.#maxWatchBytes = maxWatchBytes;
+    const { random = null, clock, turnChanges = TURN_CHANGES } = options;
     this.#recent = new RecentEvents(turnChanges);
     this.#large = new LargeRevisions(
       {
@@ -114,19 +103,11 @@ export class WatchHub {
     return this.#recent.bytes;
   }
 
-  /** @throws MemberError MEMBER_TOO_MANY_WATCHES, MEMBER_STOPPED */
+  /** @throws MemberError MEMBER_STOPPED */
   watch(request: WatchRequest, listener: WatchListener): HubWatch {
-    if (this.#isClosed) throw new MemberError('MEMBER_STOPPED', 'the member has stopped');
+    if (this.#isClosed) throw stoppedError();
     const next = request.startRevision === 0 ? this.revision + 1 : request.startRevision;
     const watch = new HubWatch(this, request, listener, next);
-    if (this.#watchBytes + watch.sizeBytes > this.#maxWatchBytes) {
-      throw new MemberError(
-        'MEMBER_TOO_MANY_WATCHES',
-        `this member's watches take ${this.#watchBytes} bytes already, ` +
-          `at most ${this.#maxWatchBytes}`,
-      );
-    }
-    this.#watchBytes += watch.sizeBytes;
     this.size++;
     this.#place(watch);
     return watch;
@@ -146,7 +127,6 @@ export class WatchHub {
     this.#unsynced.delete(watch);
     this.#slow.delete(watch);
     this.#held.release(watch);
-    this.#watchBytes -= watch.sizeBytes;
     this.size--;
     watch.state = 'over';
     if (this.#unsynced.size === 0 && this.#queue.amount > 0) this.#queue = new FairQueue();
@@ -214,7 +194,7 @@ export class WatchHub {
   /** Ends all watches with MEMBER_STOPPED. */
   close(): void {
     this.#isClosed = true;
-    const stopped = new MemberError('MEMBER_STOPPED', 'the member has stopped');
+    const stopped = stoppedError();
     const all = [
       ...this.#synced.watches(),
       ...this.#unsynced,

@@ -62,10 +62,6 @@ export class HubWatch implements Watch {
     this.end = endOf(request.key, request.rangeEnd);
   }
 
-  get sizeBytes(): number {
-    return WATCH_BYTES + this.request.key.length + this.request.rangeEnd.length;
-  }
-
   get syncedRevision(): number {
     return this.state === 'synced'
       ? Math.max(this.next - 1, this.hub.notifiedRevision)

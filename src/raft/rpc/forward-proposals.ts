@@ -26,7 +26,6 @@ function takeBatch(
   let bytes = 0;
   for (const proposal of proposals.slice(from)) {
     if (batch.length > 0 && bytes + proposal.payload.length > maxBytes) break;
-    if (batch[0] && batch[0].usesReserve !== proposal.usesReserve) break;
     batch.push(proposal);
     bytes += proposal.payload.length;
   }
@@ -44,8 +43,7 @@ async function forwardProposalsTo(
 ): Promise<void> {
   const term = raft.currentTerm;
   const proposals = batch.map(({ payload }) => payload);
-  const usesReserve = batch[0]?.usesReserve === true;
-  const args: ForwardProposalsArgs = { term, originId: raft.id, proposals, usesReserve };
+  const args: ForwardProposalsArgs = { term, originId: raft.id, proposals };
   const reply = await raft.replyInTerm(raft.ports.transport.forwardProposals(leader, args));
   if (reply && !raft.stopped) raft.observeTerm(reply.term);
   for (const [position, proposal] of batch.entries()) {
@@ -90,7 +88,7 @@ export async function answerForwardProposals(
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;
   if (args.term !== term) return { term, firstIndex: 0, notLeader: true };
-  const refusal = proposalRefusal(raft, args.usesReserve);
+  const refusal = proposalRefusal(raft);
   if (refusal) return { term, firstIndex: 0, notLeader: refusal instanceof NotLeaderError };
   const firstIndex = raft.log.lastIndex + 1;
   for (const payload of args.proposals) raft.appendToLog(payload);

@@ -177,15 +177,8 @@ test('after a snapshot is installed, all watches receive the changes that it con
   assert.equal(future.listener.take(), '');
 });
 
-test('limits the memory of all watches, and releases it when they end', async () => {
-  const { watch, hub } = await start({ maxWatchBytes: 10_000 });
-  const watches = Array.from({ length: 4 }, () => watch({ key: 'a' }));
-  const refused = (error: unknown) =>
-    error instanceof MemberError && error.code === 'MEMBER_TOO_MANY_WATCHES';
-  assert.throws(() => watch({ key: 'a' }), refused);
-  watches[0]?.watch.cancel();
-  assert.throws(() => watch({ key: 'a'.repeat(2500) }), refused);
-  watch({ key: 'a' });
+test('refuses watches after it was closed', async () => {
+  const { watch, hub } = await start();
   hub.close();
   assert.throws(
     () => watch({ key: 'a' }),

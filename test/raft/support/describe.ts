@@ -129,7 +129,7 @@ export function describeMember(cluster: Cluster, member: Member, words: readonly
       case 'last':
         return `last=${raft.log.lastIndex}@${raft.log.lastTerm}`;
       case 'uncommitted':
-        return `uncommitted=${raft.uncommittedBytes}`;
+        return `uncommitted=${raft.log.bytesBetween(raft.commitIndex, raft.log.lastIndex)}`;
       case 'timeout':
         return `timeout=${raft.randomizedElectionTimeoutMs}`;
       case 'members': {
