@@ -93,7 +93,7 @@ test('each size, time and large number in the pages for users names its source',
 });
 
 test('the check of numbers finds wrong and unmarked ones', () => {
-  const source = '<!--net/memory-budget:MAX_BUDGET_BYTES-->';
+  const source = '<!--memory-budget:MAX_BUDGET_BYTES-->';
   assert.deepEqual(wrongNumbers(`512 MiB${source}, about 0.51 GiB${source}`), []);
   assert.equal(wrongNumbers(`511 MiB${source}, 512 KiB${source}, much${source}`).length, 3);
   assert.throws(() => wrongNumbers('1 s<!--NO_SUCH_NAME-->'), /0 definitions/);

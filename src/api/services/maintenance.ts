@@ -172,8 +172,8 @@ export function snapshotHandler(
 ): StreamHandler {
   const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
-    // The last place is kept for a caller who has few.
-    const limit = open.hasLargerRival(budget.owner) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 1;
+    // The last places are kept for callers who have few.
+    const limit = open.hasLargerRival(budget.owner) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
     if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
     const usage = open.at(budget.owner);
     usage.add(1);
