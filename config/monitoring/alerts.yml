@@ -58,6 +58,14 @@ groups:
           summary: 'writes fail on {{ $labels.instance }}'
           runbook: docs/reference/alerts.md#raftkvproposalsfail
 
+      - alert: RaftkvSheddingLoad
+        expr: rate(raftkv_requests_shed_total{job="raftkv"}[2m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: '{{ $labels.instance }} is overloaded, and refuses requests; raftkv_shed_caller says whose'
+          runbook: docs/reference/alerts.md#raftkvsheddingload
+
       - alert: RaftkvCallsFail
         expr: |-
           sum without (grpc_code, grpc_method, grpc_service, grpc_type) (

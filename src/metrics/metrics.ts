@@ -171,8 +171,8 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   );
   out.gauge(
     'raftkv_shed_caller',
-    'The caller of the latest such request, for 30 s.',
-    shedCaller ? [[{ user: shedCaller[0] ?? '', host: shedCaller[1] }, 1]] : [],
+    'The address of the latest such request, for 30 s.',
+    shedCaller ? [[{ host: shedCaller[1] }, 1]] : [],
   );
   const { slow, failed } = meters.readIndexes;
   out.counter(

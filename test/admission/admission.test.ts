@@ -86,9 +86,15 @@ test('keeps answering at five times its capacity, and appends nothing that it re
   assert.ok(answered >= 0.9 * 8 * 300, `${answered} answers in 8 s`);
   assert.ok(member.revision - revision <= 30 + outcomes.length - countOf(outcomes, REFUSED));
 
-  assert.deepEqual(member.meters().shedCaller, BUSY);
-  await sim.pass(60_000);
-  assert.equal(member.meters().shedCaller, null);
+  const findings = async () => {
+    const [{ status } = {}] = (await sim.finish('the status', member.describeMembers())).filter(
+      ({ id }) => id === member.memberId,
+    );
+    return status?.findings.map(({ message }) => message);
+  };
+  assert.deepEqual(await findings(), ['overloaded, refuses requests of 10.0.0.1']);
+  await sim.pass(30_000);
+  assert.deepEqual(await findings(), []);
 });
 
 test('a flood delays neither a quiet client, nor the leases and locks of its own client', async () => {

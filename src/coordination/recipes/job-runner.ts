@@ -1,3 +1,4 @@
+import { backoffMs } from '../../lib/backoff.js';
 import { kvsOf, opDelete, opGet, opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { onAbort } from '../../lib/on-abort.js';
@@ -158,13 +159,13 @@ export class JobRunner {
 
   /** The pause of a tick begins when this replica sees that it does not run. */
   #updatePauses({ ticks, runs }: JobState, lease: Lease): void {
-    const { context, backoffMs } = this.settings;
-    const maxPauseMs = Math.max(backoffMs, MAX_BACKOFF_MS);
+    const { context, backoffMs: firstMs } = this.settings;
+    const backoff = { firstMs, maxMs: Math.max(firstMs, MAX_BACKOFF_MS) };
     const before = this.#pauses;
     this.#pauses = new Map();
     for (const [tick, { attempts, writer, modRevision }] of ticks) {
       if (runs.has(tick) || attempts === 0) continue;
-      const pauseMs = Math.min(backoffMs * 2 ** (attempts - 1), maxPauseMs);
+      const pauseMs = backoffMs(backoff, attempts - 1);
       const extraMs = writer === lease.id ? SAME_REPLICA_PAUSE_MS : 0;
       const end = before.get(modRevision) ?? context.clock.now() + pauseMs + extraMs;
       this.#pauses.set(modRevision, end);

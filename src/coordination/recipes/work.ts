@@ -1,3 +1,4 @@
+import { backoffMs } from '../../lib/backoff.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
@@ -7,9 +8,8 @@ import type { Operations } from './holder.js';
 
 /* What the recipes share that call functions of the application. */
 
-/** The pause after the first failure. It doubles with each further one. */
-const FIRST_RETRY_PAUSE_MS = 1_000;
 const MAX_RETRY_PAUSE_MS = 60_000;
+const BACKOFF = { firstMs: 1_000, maxMs: MAX_RETRY_PAUSE_MS };
 /** Half of the operations that a transaction can have by default. Nested ones count too. */
 const WRITES_PER_TXN = 64;
 /** How long work has to stop after its signal has fired. */
@@ -121,7 +121,7 @@ export async function repeatUntilDone(
   onFailure: (error: Error) => void,
   attempt: () => unknown,
 ): Promise<void> {
-  let pauseMs = FIRST_RETRY_PAUSE_MS;
+  let retries = 0;
   while (!signal.aborted) {
     const begunAt = clock.now();
     try {
@@ -131,9 +131,8 @@ export async function repeatUntilDone(
       if (!isAbort(thrown, signal)) onFailure(asError(thrown));
     }
     // Work that has run well for a long time does not fail repeatedly.
-    if (clock.now() - begunAt > MAX_RETRY_PAUSE_MS) pauseMs = FIRST_RETRY_PAUSE_MS;
-    if (!signal.aborted) await clock.sleep(pauseMs, signal);
-    pauseMs = Math.min(2 * pauseMs, MAX_RETRY_PAUSE_MS);
+    if (clock.now() - begunAt > MAX_RETRY_PAUSE_MS) retries = 0;
+    if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
   }
 }
 

@@ -167,7 +167,7 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings: ownFindings(this.maintenance, kv().members()),
+      findings: ownFindings(this.maintenance, kv().members(), this.context.admission.shedCaller),
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -54,6 +54,7 @@ const FINDINGS = {
   LEARNER_DOWN: ['warning', 'member', 'restart or remove it; a self-managed cluster removes it'],
   LEARNER_STALLED: ['warning', 'member', STORING],
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
+  SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
   LAGGING: ['warning', 'member', 'check its disk and its network'],
 
   VOTERS_EVEN: ['warning', 'voters', 'add or remove a member'],

@@ -1,4 +1,6 @@
 /* What a member finds without asking others. It sends the result with its status. */
+import type { Owner } from '../../admission/callers.js';
+import { shortText } from '../../lib/logger.js';
 import { AlarmType } from '../../kv/alarms.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 import type { MaintenanceApi } from '../api.js';
@@ -18,12 +20,21 @@ export const ALARM_NAMES = {
 
 type Maintenance = Pick<MaintenanceApi, 'alarms' | 'disk' | 'memory'>;
 
-export function ownFindings(maintenance: Maintenance, members: readonly Named[]): Finding[] {
+export function ownFindings(
+  maintenance: Maintenance,
+  members: readonly Named[],
+  shedCaller: Owner | null,
+): Finding[] {
   const alarms = [AlarmType.noSpace, AlarmType.corrupt].flatMap((type) => {
     const ids = maintenance.alarms(type).map(({ memberId }) => memberId);
     return alarmFinding(ALARM_NAMES[type], ids, members);
   });
-  return [...alarms, ...checkSpace(maintenance)];
+  return [...alarms, ...checkSpace(maintenance), ...(shedCaller ? [shedding(shedCaller)] : [])];
+}
+
+function shedding([user, host]: Owner): Finding {
+  const caller = user ? `the user ${shortText(user)} at ${host}` : host;
+  return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
 }
 
 /** `StatusResponse.errors`. Tools of etcd call a member with such an error unhealthy. */
