@@ -221,7 +221,7 @@ class Lane {
       this.#probe = { position, inFlight: this.#inFlight, startedAt: now };
     }
     // Finding the owner takes time, and makes no difference while the lane is almost empty.
-    const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 32;
+    const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
     const node = isCounted ? running.at(owner) : running;
     node.add(weight);
     return (isDone) => {

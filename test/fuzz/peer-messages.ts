@@ -225,7 +225,7 @@ export function likelyRequest(
       return [name, { ...likelyMessage(random, RequestVoteArgs), term, candidateId: HOSTILE }];
     case 'forwardProposals': {
       const proposals = Array.from({ length: random.below(5) }, () => likelyPayload(random));
-      return [name, { term, originId: HOSTILE, proposals }];
+      return [name, { term, originId: HOSTILE, proposals, usesReserve: false }];
     }
     case 'forwardRequest': {
       const change = memberChangeMessage(likelyChange(random));

@@ -73,7 +73,8 @@ function chunk(leaderId: bigint, term: number, data: Buffer = NO_OP) {
 }
 
 function forward(...proposals: Buffer[]): Send {
-  return (peer, term) => peer.ask('forwardProposals', { term, originId: peer.id, proposals });
+  return (peer, term) =>
+    peer.ask('forwardProposals', { term, originId: peer.id, proposals, usesReserve: false });
 }
 
 function forwardChange(fields: Partial<MemberChangeRequest>): Send {

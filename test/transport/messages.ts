@@ -94,6 +94,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       term: 7,
       originId: from,
       proposals: [Buffer.from('x'), Buffer.alloc(0)],
+      usesReserve: false,
     },
     readIndex: { term: 7, originId: from },
     forwardRequest: { term: 7, originId: from, request: LEASE_REQUEST },

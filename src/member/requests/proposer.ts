@@ -107,9 +107,10 @@ export class Proposer {
     const { clock } = this.context;
     const { pending } = this;
     call.onStep?.('Send raft proposal');
-    const sendBefore = Math.min(deadline, clock.now() + (call.remainingMs ?? Infinity));
-    const send = (): void => {
-      if (clock.now() >= sendBefore) return;
+    const now = clock.now();
+    const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
+    const send = (sentAt = clock.now()): void => {
+      if (sentAt >= sendBefore) return;
       call.logIndex = Infinity;
       this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
@@ -117,6 +118,6 @@ export class Proposer {
       });
     };
     pending.keep(sequence, send);
-    send();
+    send(now);
   }
 }
