@@ -33,6 +33,8 @@ const MIN_WINDOW = 64;
 const RESERVE_FACTOR = 4 / 3;
 /** After a refusal, a lane refuses on arrival for this time. */
 const SHEDDING_MS = 1_000;
+/** While requests are refused, a connection may have unread input for this time. */
+const MAX_UNREAD_MS = 300;
 /** How long refusals are reported. */
 const REPORT_MS = 30_000;
 
@@ -40,6 +42,7 @@ const REPORT_MS = 30_000;
 export interface AdmittedCall {
   readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
   readonly remainingMs?: number;
+  readonly backlogMs?: number;
 }
 
 /** Must be called once when a request has ended. `isDone` is false if it has failed. */
@@ -69,6 +72,17 @@ export class Admission {
   get shedCaller(): Owner | null {
     const last = this.#lastRefusal;
     return last && this.options.clock.now() - last.at < REPORT_MS ? last.owner : null;
+  }
+
+  /**
+   * Whether a request is refused before it is decoded. An overloaded member must catch up with a
+   * connection first, because it cannot see how long a request has waited in the socket.
+   */
+  refusesUnread({ budget, backlogMs = 0 }: AdmittedCall, now: number): boolean {
+    if (backlogMs <= MAX_UNREAD_MS || !budget) return false;
+    if (now - (this.#lastRefusal?.at ?? -Infinity) >= SHEDDING_MS) return false;
+    this.refuse(budget.owner, now);
+    return true;
   }
 
   /** Counts a refusal, and returns its error. */

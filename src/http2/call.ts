@@ -28,6 +28,7 @@ export interface Connection extends ChargedConnection {
   readonly peerCommonName: string | null;
   readonly peerCertificate: PeerCertificate | null;
   readonly lastReceivedAt: number;
+  readonly backlogMs: number;
   readonly isSlow: boolean;
   authenticateEarly(call: UnaryContext): void;
   interruptFrame(resume: () => void): void;
@@ -90,6 +91,10 @@ export abstract class Call implements CallContext, SendingCall {
 
   get peerAddress(): string {
     return this.connection.peerAddress;
+  }
+
+  get backlogMs(): number {
+    return this.connection.backlogMs;
   }
 
   get remainingMs(): number {

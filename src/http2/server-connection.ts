@@ -48,6 +48,9 @@ const RAPID_RESET_MS = 100;
 /** How long the connection may stay half-closed after the server has ended it. */
 const LINGER_MS = 1_000;
 
+/** Node.js reads at most this much at a time, so more input waits behind such a chunk. */
+const FULL_CHUNK_BYTES = 64 * 1024;
+
 const EMPTY = Buffer.alloc(0);
 
 /** For callers at the peer port that have not introduced themselves. */
@@ -84,6 +87,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that waits for its turn. */
   #input: Buffer = EMPTY;
+  /** Monotonic time in ms since which all chunks were full. */
+  #behindSince = Infinity;
   /** Reads the rest of a frame, which comes before `#input`. */
   #resumeFrame: (() => void) | null = null;
   /** The part of `memory` that does not belong to calls. */
@@ -235,6 +240,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   // For the calls
 
+  get backlogMs(): number {
+    return this.lastReceivedAt - this.#behindSince;
+  }
+
   /** Whether a read may begin or continue whose reply has this size. */
   hasRoom(bytes: number): boolean {
     return !this.memory.isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
@@ -311,6 +320,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.lastReceivedAt = performance.now();
     this.#pingedAt = 0;
     this.#input = chunk;
+    if (chunk.length < FULL_CHUNK_BYTES) this.#behindSince = Infinity;
+    else this.#behindSince = Math.min(this.#behindSince, this.lastReceivedAt);
     this.memory.run(this.#readInput);
     if (!this.#hasInput) return;
     this.#stream.pause();

@@ -1,4 +1,4 @@
-import type { Leave } from '../admission/admission.js';
+import type { Admission, Leave } from '../admission/admission.js';
 import { MemberError } from './errors.js';
 import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
@@ -59,6 +59,7 @@ export interface MemberApi {
   readonly revision: number;
   /** Runs all work for clients that can take long. */
   readonly scheduler: TurnScheduler;
+  readonly admission: Pick<Admission, 'refusesUnread'>;
   status(): MemberStatus;
   /** The latest configuration in the log says who votes. The list of members may differ. */
   readonly consensus: { readonly configuration: Configuration };

@@ -1,3 +1,4 @@
+import type { Admission } from '../admission/admission.js';
 import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
@@ -311,6 +312,10 @@ export class Member implements MemberApi {
 
   get scheduler(): TurnScheduler {
     return this.#parts.context.scheduler;
+  }
+
+  get admission(): Admission {
+    return this.#parts.context.admission;
   }
 
   linearizableRead(call?: RequestContext): Promise<void> {

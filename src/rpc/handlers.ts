@@ -104,6 +104,8 @@ export interface CallContext extends RequestProgress {
   readonly peerAddress: string;
   /** Milliseconds until the deadline; Infinity without one. */
   readonly remainingMs: number;
+  /** How long the member has been behind with reading the connection. Not positive: it is not. */
+  readonly backlogMs?: number;
   /**
    * The authenticated user; null: not authenticated. The authorize interceptor sets it while
    * authentication is enabled, for a stream with each message. Calls inside the process have it

@@ -103,8 +103,15 @@ test('a flood delays neither a quiet client, nor the leases and locks of its own
   const renew: Request = async (_, call) =>
     assert.equal((await member.leaseKeepAlive(id, call)).ttlSeconds, 5);
   const { term } = member;
+  const refusesUnread = (backlogMs: number) =>
+    member.admission.refusesUnread(
+      { budget: MEMBER_BUDGET, backlogMs },
+      Member.inspect(member).context.clock.now(),
+    );
+  assert.equal(refusesUnread(1000), false);
   const flood = offer(put, 1000, 8);
   await sim.pass(3000);
+  assert.deepEqual([refusesUnread(0), refusesUnread(1000)], [false, true]);
   await assertAllOk(offer(put, 10, 5, QUIET), offer(unlock, 10, 5), offer(renew, 1, 5));
   assert.ok((await sim.finish('the flood', flood)).includes(REFUSED));
   assert.equal(member.term, term);

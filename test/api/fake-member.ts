@@ -35,6 +35,7 @@ export class FakeMember implements MemberApi {
   readonly consensus = { configuration: { voters: [], learners: [] } };
   /** Its clock stands still, so only tasks with several steps wait for a turn. */
   readonly scheduler = new TurnScheduler(new ManualClock());
+  readonly admission = { refusesUnread: () => false };
   readonly memberId = MEMBER_ID;
   readonly clusterId = CLUSTER_ID;
   electionTimeoutMs = 20;

@@ -1,6 +1,6 @@
 import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
-import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
+import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
 import {
   type CallContext,
@@ -96,8 +96,12 @@ export class Interceptors {
   #unary(method: Method, handle: UnaryHandler): UnaryHandler {
     const { member, authorizer, audit, tracing, clock, logger } = this.parts;
     const expectedMs = method.blocking ? Infinity : this.parts.slowRequestMs;
+    const isNeverUrgent = method === KVService.Put || method === KVService.Range;
     return (request, call, reply) => {
       const begunAt = clock.now();
+      if (isNeverUrgent && member.admission.refusesUnread(call, begunAt)) {
+        return reply(TOO_MANY_REQUESTS);
+      }
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {
