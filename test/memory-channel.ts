@@ -1,9 +1,9 @@
+import { TurnScheduler } from '../src/admission/turn-scheduler.js';
 import { LocalServices } from '../src/api/local-services.js';
 import type { Channel } from '../src/client/channel.js';
 import { LinkChannel } from '../src/embed/link-channel.js';
 import type { Clock } from '../src/lib/clock.js';
 import { silentLogger } from '../src/lib/logger.js';
-import { TurnScheduler } from '../src/admission/turn-scheduler.js';
 import type { ServiceTable } from '../src/rpc/handlers.js';
 import { MemoryLink } from '../src/testing/memory-link.js';
 

@@ -1,5 +1,5 @@
-import type { Owner } from './callers.js';
 import { Revocable } from '../lib/revocable.js';
+import type { Owner } from './callers.js';
 import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js';
 
 /** What the memory of a call needs of its connection. */

@@ -1,9 +1,9 @@
-import { type Clock, SystemClock } from '../lib/clock.js';
-import { CallerTree } from './callers.js';
 import type { Socket } from 'node:net';
+import { type Clock, SystemClock } from '../lib/clock.js';
 import { wrappedSocketOf } from '../lib/private-fields.js';
-import type { ConnectionMemory } from './memory-budget.js';
 import { remoteAddressOf } from '../net/peer-address.js';
+import { CallerTree } from './callers.js';
+import type { ConnectionMemory } from './memory-budget.js';
 
 /** The first bytes, the handshakes and the login of an honest client may take this long. */
 const GRACE_MS = 2_000;

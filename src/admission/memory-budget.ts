@@ -1,9 +1,9 @@
 import { every, SystemClock } from '../lib/clock.js';
+import { LimitedLog, type Logger, shortText, silentLogger } from '../lib/logger.js';
+import { withoutPort } from '../net/peer-address.js';
 import { CallerTree, MEMBER, type Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
-import { LimitedLog, type Logger, shortText, silentLogger } from '../lib/logger.js';
 import { type Task, TurnScheduler, type WorkClass } from './turn-scheduler.js';
-import { withoutPort } from '../net/peer-address.js';
 
 const MIB = 1024 * 1024;
 
@@ -226,8 +226,9 @@ export class MemoryBudget {
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
     const spared = new Set<CallerTree>();
-    for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole)
+    for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole) {
       spared.add(usage);
+    }
     const areStrangersFirst = this.strangerBytes > LOGIN_PART * this.limitBytes;
     const among = areStrangersFirst ? this.held.parts.get(null) : this.held;
     const largest = among?.largest((part) => part.amount === sparedBytes && spared.has(part));

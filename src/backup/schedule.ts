@@ -1,5 +1,5 @@
-import { backoffMs } from '../lib/backoff.js';
 import type { BackupPlan } from '../config/backups.js';
+import { backoffMs } from '../lib/backoff.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';

@@ -1,7 +1,7 @@
 import { type Backoff, backoffMs } from '../lib/backoff.js';
-import type { Random } from '../lib/random.js';
 import type { Clock } from '../lib/clock.js';
 import { asError, withCaller } from '../lib/errors.js';
+import type { Random } from '../lib/random.js';
 import type { ResponseHeader } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';

@@ -143,8 +143,9 @@ export class ResumingWatcher implements Watcher {
         else this.#end(thrown);
       }
       const { clock, random } = this.#calls;
-      if (this.#failures > 1)
+      if (this.#failures > 1) {
         await clock.sleep(backoffMs(BACKOFF, this.#failures - 2, random), signal);
+      }
     }
   }
 

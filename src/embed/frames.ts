@@ -1,6 +1,6 @@
+import { ENDLESS, type Slice } from '../admission/turn-scheduler.js';
 import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
-import { ENDLESS, type Slice } from '../admission/turn-scheduler.js';
 
 /** The lengths of the frame and of its head, and the id of the call. */
 const PREFIX_BYTES = 4 + 4 + 6;

@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { PeerCertificate } from 'node:tls';
-import { asError } from '../lib/errors.js';
 import { CallMemory, type ChargedConnection } from '../admission/call-memory.js';
+import { asError } from '../lib/errors.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallContext,

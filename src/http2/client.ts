@@ -1,6 +1,6 @@
-import { backoffMs } from '../lib/backoff.js';
 import type { Duplex } from 'node:stream';
 import { TLSSocket } from 'node:tls';
+import { backoffMs } from '../lib/backoff.js';
 import { SystemClock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
 import { asError } from '../lib/errors.js';

@@ -1,6 +1,6 @@
 import { gunzipSync, inflateSync } from 'node:zlib';
-import { GrowingBuffer } from '../lib/growing-buffer.js';
 import { ENDLESS } from '../admission/turn-scheduler.js';
+import { GrowingBuffer } from '../lib/growing-buffer.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 

@@ -1,5 +1,5 @@
-import { Fifo } from '../lib/fifo.js';
 import type { ConnectionMemory } from '../admission/memory-budget.js';
+import { Fifo } from '../lib/fifo.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import {
   ConnectionError,

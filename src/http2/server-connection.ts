@@ -1,15 +1,15 @@
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
-import { asError } from '../lib/errors.js';
-import { SeededMap } from '../lib/seeded-map.js';
-import type { Task } from '../admission/turn-scheduler.js';
 import {
   CALL_BYTES,
   type ConnectionMemory,
   type Evictable,
   STREAM_BYTES,
 } from '../admission/memory-budget.js';
+import type { Task } from '../admission/turn-scheduler.js';
+import { asError } from '../lib/errors.js';
+import { SeededMap } from '../lib/seeded-map.js';
 import { addressOf } from '../net/peer-address.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';

@@ -1,5 +1,5 @@
-import type { Logger } from '../lib/logger.js';
 import type { MemoryBudget } from '../admission/memory-budget.js';
+import type { Logger } from '../lib/logger.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { CallStatus, ServiceTable, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import type { ReceiveLimit } from '../rpc/receive-limit.js';

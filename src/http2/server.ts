@@ -1,7 +1,7 @@
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
-import { nearestTick } from '../lib/clock.js';
 import { MemoryBudget } from '../admission/memory-budget.js';
+import { nearestTick } from '../lib/clock.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';

@@ -1,5 +1,6 @@
-import type { Admission, Leave } from '../admission/admission.js';
-import { MemberError } from './errors.js';
+import type { Admission } from '../admission/admission.js';
+import type { Owner } from '../admission/callers.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
@@ -11,8 +12,6 @@ import type { KeyString } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { Owner } from '../admission/callers.js';
-import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Configuration } from '../raft/messages.js';
 import type {
   DeleteRangeRequest,
@@ -453,11 +452,3 @@ export interface AuthApi {
 }
 
 // Backups
-
-/** Returns a callback that ends a request for admission control, and then calls `done`. */
-export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
-  return (error, result) => {
-    leave(!(error instanceof MemberError));
-    done(error, result);
-  };
-}

@@ -1,11 +1,11 @@
 import { Admission } from '../admission/admission.js';
-import { MemberError, OVERLOADED } from './errors.js';
+import { TurnScheduler } from '../admission/turn-scheduler.js';
 import { COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
-import { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
+import { MemberError, OVERLOADED } from './errors.js';
 import {
   DEFAULT_MAX_LEARNERS,
   DEFAULT_SLOW_APPLY_MS,

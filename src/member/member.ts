@@ -1,4 +1,5 @@
 import type { Admission } from '../admission/admission.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
@@ -10,7 +11,6 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { IncarnationCheck, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';

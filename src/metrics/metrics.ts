@@ -1,4 +1,6 @@
 import { collectDefaultMetrics, Registry } from 'prom-client';
+import type { ConnectionBudget } from '../admission/connection-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
@@ -10,8 +12,6 @@ import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/versi
 import type { MemberApi, MemberStatus } from '../member/api.js';
 import { withCode } from '../member/status/findings.js';
 import type { MemberMeters } from '../member/status/meters.js';
-import type { ConnectionBudget } from '../admission/connection-budget.js';
-import type { MemoryBudget } from '../admission/memory-budget.js';
 import { ALARM_NAMES } from '../member/status/own-findings.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';

@@ -1,3 +1,5 @@
+import { ConnectionBudget } from '../admission/connection-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { HttpAccess } from '../api/http/access.js';
 import { listenForClients, listenForHttp } from '../api/http/listen.js';
 import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.js';
@@ -9,7 +11,6 @@ import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
 import type { MetricsSources } from '../metrics/metrics.js';
-import { ConnectionBudget } from '../admission/connection-budget.js';
 import {
   type ConnectionLimits,
   connectionLimitsOfProcess,
@@ -17,7 +18,6 @@ import {
   MIN_DESCRIPTORS,
 } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
-import type { MemoryBudget } from '../admission/memory-budget.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import type { ServerTls } from '../tls/port-tls.js';

@@ -1,3 +1,4 @@
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import { clusterOf, hasRemoved, isReplaced } from '../bootstrap/rediscovery.js';
 import { type Discovery, isSameCluster, listOf, survey } from '../bootstrap/survey.js';
 import type { ServerConfig } from '../config/server-config.js';
@@ -5,7 +6,6 @@ import { urlsOf } from '../config/urls.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import type { MemberRecord } from '../member/api.js';
 import type { Member } from '../member/member.js';
-import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { PeerSecret } from '../tls/peer-secret.js';

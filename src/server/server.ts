@@ -1,4 +1,5 @@
 import { join } from 'node:path';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { recordSeenCluster } from '../bootstrap/joining-member.js';
 import { ReplicaLife } from '../bootstrap/replica-life.js';
@@ -7,7 +8,6 @@ import { asError } from '../lib/errors.js';
 import { replaceFile } from '../lib/files.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
-import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { storedIdentity } from '../storage/data-directory.js';

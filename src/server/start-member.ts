@@ -1,3 +1,4 @@
+import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import type { NewIdentity } from '../bootstrap/joining-member.js';
 import { StaticMember } from '../bootstrap/static-member.js';
 import { ConfigError } from '../config/errors.js';
@@ -12,7 +13,6 @@ import { Member } from '../member/member.js';
 import { markFlagAsUsed } from '../member/membership/repair.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { logIgnoredOptions } from './identity.js';

@@ -1,12 +1,12 @@
 import { EventEmitter } from 'node:events';
+import { MemoryBudget } from '../admission/memory-budget.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { LocalServices } from '../api/local-services.js';
 import type { ByteSocket } from '../embed/frames.js';
 import type { Link } from '../embed/link-channel.js';
 import { MemberConnection } from '../embed/member-connection.js';
 import { Session } from '../embed/thread/session.js';
 import type { Clock } from '../lib/clock.js';
-import type { TurnScheduler } from '../admission/turn-scheduler.js';
-import { MemoryBudget } from '../admission/memory-budget.js';
 
 /**
  * Connects channels to a member as the link of an embedded node does, but in memory. Only `clock`

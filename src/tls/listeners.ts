@@ -1,11 +1,11 @@
 import type { Socket } from 'node:net';
 import { createServer, type Server, type TLSSocket } from 'node:tls';
-import { asError } from '../lib/errors.js';
+import type { ConnectionBudget } from '../admission/connection-budget.js';
 import { FairQueue } from '../admission/fair-queue.js';
+import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { setServerContext } from '../lib/private-fields.js';
-import type { ConnectionBudget } from '../admission/connection-budget.js';
 import { ListenError } from '../net/listen-url.js';
 import { isDisconnected, listen, type Listener } from '../net/listener.js';
 import { peek } from '../net/peek.js';

@@ -1,6 +1,6 @@
-import { backoffMs } from '../lib/backoff.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
+import { backoffMs } from '../lib/backoff.js';
 import { SystemClock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';

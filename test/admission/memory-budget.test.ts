@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { setImmediate as turn } from 'node:timers/promises';
-import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import { type ConnectionMemory, MemoryBudget } from '../../src/admission/memory-budget.js';
+import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import { ManualClock } from '../manual-clock.js';
 import { until } from '../until.js';
 

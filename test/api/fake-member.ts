@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import type { Backup } from '../../src/backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
@@ -6,7 +7,6 @@ import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
 import {
   type AuthApi,
   type Done,

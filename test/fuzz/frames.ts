@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
+import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
 import { GrpcServer } from '../../src/http2/server.js';
-import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';

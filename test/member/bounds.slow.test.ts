@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { PutRequest, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';

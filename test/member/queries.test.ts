@@ -1,14 +1,14 @@
-import { OVERLOADED } from '../../src/member/errors.js';
-import { CAPACITIES } from '../../src/admission/admission.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CAPACITIES } from '../../src/admission/admission.js';
+import type { Owner } from '../../src/admission/callers.js';
+import { SLICE_MS, TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { Mvcc } from '../../src/kv/mvcc.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { RevisionStore } from '../../src/kv/revision-store.js';
-import type { Owner } from '../../src/admission/callers.js';
-import { SLICE_MS, TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { promised } from '../../src/member/api.js';
+import { OVERLOADED } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
 import { STEP_KEYS } from '../../src/member/requests/reads.js';
 import { RangeResponse, TxnRequest } from '../../src/rpc/generated/etcdserverpb.js';

@@ -1,4 +1,3 @@
-import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
@@ -10,6 +9,7 @@ import {
   type RequestOp,
   TxnRequest,
 } from '../../src/rpc/generated/etcdserverpb.js';
+import { MEMBER_BUDGET } from '../../src/rpc/handlers.js';
 import { del, get, nested, put as putOp } from '../kv/support.js';
 import { until } from '../until.js';
 import { LONG_MS, put, startLeader } from './support.js';

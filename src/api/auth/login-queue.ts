@@ -1,7 +1,7 @@
 import { setImmediate } from 'node:timers/promises';
 import { LRUCache } from 'lru-cache';
-import { asError } from '../../lib/errors.js';
 import { FairQueue } from '../../admission/fair-queue.js';
+import { asError } from '../../lib/errors.js';
 import { withoutPort } from '../../net/peer-address.js';
 import type { UnaryContext } from '../../rpc/handlers.js';
 import { CONTEXT_CANCELED, StatusError } from '../errors.js';

@@ -1,7 +1,7 @@
 import type { ServerResponse } from 'node:http';
+import type { ConnectionMemory } from '../../admission/memory-budget.js';
 import { asError } from '../../lib/errors.js';
 import { Fifo } from '../../lib/fifo.js';
-import type { ConnectionMemory } from '../../admission/memory-budget.js';
 import { PIECE_BYTES } from './json.js';
 
 /** What a queued message needs besides its bytes. */

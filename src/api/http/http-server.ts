@@ -6,13 +6,6 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Socket } from 'node:net';
-import {
-  enforceHeadersTimeout,
-  interceptHttpParser,
-  onResponseEnded,
-  RequestWithShortNames,
-} from '../../lib/private-fields.js';
-import type { Task } from '../../admission/turn-scheduler.js';
 import type { ChargedConnection } from '../../admission/call-memory.js';
 import type { ServedConnection } from '../../admission/connection-budget.js';
 import {
@@ -21,6 +14,13 @@ import {
   type MemoryBudget,
   STREAM_BYTES,
 } from '../../admission/memory-budget.js';
+import type { Task } from '../../admission/turn-scheduler.js';
+import {
+  enforceHeadersTimeout,
+  interceptHttpParser,
+  onResponseEnded,
+  RequestWithShortNames,
+} from '../../lib/private-fields.js';
 import { addressOf } from '../../net/peer-address.js';
 
 /**

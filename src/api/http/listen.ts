@@ -1,11 +1,11 @@
 import type { RequestListener } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import type { ConnectionBudget } from '../../admission/connection-budget.js';
+import { MemoryBudget } from '../../admission/memory-budget.js';
 import { GrpcServer } from '../../http2/server.js';
 import type { GrpcServerOptions } from '../../http2/server-options.js';
 import type { Logger } from '../../lib/logger.js';
-import type { ConnectionBudget } from '../../admission/connection-budget.js';
-import { MemoryBudget } from '../../admission/memory-budget.js';
 import { peek } from '../../net/peek.js';
 import { remoteAddressOf } from '../../net/peer-address.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';

@@ -1,7 +1,7 @@
+import { CallerTree } from '../../admission/callers.js';
 import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
-import { CallerTree } from '../../admission/callers.js';
 import {
   ETCD_CLUSTER_VERSION,
   ETCD_VERSION,

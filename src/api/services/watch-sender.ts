@@ -1,8 +1,8 @@
+import { SMALL_RESPONSE_BYTES } from '../../admission/memory-budget.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import type { KeyChange, Watch } from '../../member/api.js';
-import { SMALL_RESPONSE_BYTES } from '../../admission/memory-budget.js';
 import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
 import { etcd } from '../errors.js';

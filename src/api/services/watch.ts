@@ -1,3 +1,4 @@
+import type { Slice } from '../../admission/turn-scheduler.js';
 import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import { FROM_KEY, type KeyRange } from '../../kv/key.js';
@@ -6,7 +7,6 @@ import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
-import type { Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, MemberApi, Watch, WatchListener } from '../../member/api.js';
 import { WATCH_BYTES } from '../../member/watches/watch.js';
 import {

@@ -1,8 +1,8 @@
+import { MEMBER } from '../../admission/callers.js';
+import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import { joinInSteps } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
-import { MEMBER } from '../../admission/callers.js';
 import { Fifo } from '../../lib/fifo.js';
-import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 
 /** A response that waits to be joined and sent. */
 export interface WholeResponse {

@@ -1,6 +1,6 @@
-import { backoffMs } from '../../lib/backoff.js';
 import { kvsOf, opDelete, opGet, opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
+import { backoffMs } from '../../lib/backoff.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { dateOf } from '../../lib/this-process.js';
 import { type Operation, run } from '../context.js';

@@ -1,5 +1,6 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
+import { MemoryBudget } from '../../admission/memory-budget.js';
 import { SERVER_STOPPED, statusOf } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
@@ -12,7 +13,6 @@ import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
 import type { MembershipChange } from '../../member/membership/change-reporter.js';
-import { MemoryBudget } from '../../admission/memory-budget.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';

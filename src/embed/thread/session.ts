@@ -1,9 +1,3 @@
-import { statusOf } from '../../api/errors.js';
-import { LocalCall, type LocalServices } from '../../api/local-services.js';
-import type { Clock } from '../../lib/clock.js';
-import { asError } from '../../lib/errors.js';
-import { SeededMap } from '../../lib/seeded-map.js';
-import { TRUSTED } from '../../member/api.js';
 import { CallMemory, type ChargedConnection } from '../../admission/call-memory.js';
 import {
   CALL_BYTES,
@@ -11,6 +5,12 @@ import {
   type MemoryBudget,
   STREAM_BYTES,
 } from '../../admission/memory-budget.js';
+import { statusOf } from '../../api/errors.js';
+import { LocalCall, type LocalServices } from '../../api/local-services.js';
+import type { Clock } from '../../lib/clock.js';
+import { asError } from '../../lib/errors.js';
+import { SeededMap } from '../../lib/seeded-map.js';
+import { TRUSTED } from '../../member/api.js';
 import { type CallStatus, type ServerStream, TOO_MANY_REQUESTS } from '../../rpc/handlers.js';
 import { EtcdError, Status } from '../../rpc/status.js';
 import { type ByteSocket, FrameSocket } from '../frames.js';

@@ -1,3 +1,5 @@
+import { MEMBER } from '../../admission/callers.js';
+import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import type { Backup } from '../../backup/format/writer.js';
 import { COMMANDS } from '../../kv/command-table.js';
 import {
@@ -14,10 +16,8 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Steps } from '../../kv/steps.js';
 import { EMPTY_BODY } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
-import { MEMBER } from '../../admission/callers.js';
 import { MAX_UNFLUSHED_BYTES } from '../../lib/limits.js';
 import { LimitedLog } from '../../lib/logger.js';
-import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import type {
   Configuration,
   LogEntry,

@@ -18,13 +18,12 @@ import {
   type LeaseId,
   type LeaseRenewed,
   type LeaseTimeToLive,
-  leaving,
   promised,
   type Propose,
   type RequestContext,
 } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { MemberError, stoppedError } from '../errors.js';
+import { leaving, MemberError, stoppedError } from '../errors.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 

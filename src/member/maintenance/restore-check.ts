@@ -1,7 +1,7 @@
+import { MEMBER } from '../../admission/callers.js';
 import { censusOfUpload, shortageOf } from '../../backup/format/uploaded.js';
 import { loadState } from '../../kv/load.js';
 import { restoreRefused } from '../../kv/restore.js';
-import { MEMBER } from '../../admission/callers.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { KvView } from '../../storage/kv-store.js';
 import type { MemberContext } from '../context.js';

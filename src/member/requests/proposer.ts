@@ -1,14 +1,14 @@
 import type { Leave } from '../../admission/admission.js';
-import type { MemberError } from '../errors.js';
-import type { KvError } from '../../kv/errors.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
+import type { KvError } from '../../kv/errors.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
 import type { RaftNode } from '../../raft/node.js';
-import { type Done, leaving, type RequestContext, TRUSTED } from '../api.js';
+import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { MemberContext } from '../context.js';
+import { leaving, type MemberError } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';

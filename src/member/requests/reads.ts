@@ -1,4 +1,5 @@
 import type { Leave } from '../../admission/admission.js';
+import type { Slice, Task, TurnScheduler, WorkClass } from '../../admission/turn-scheduler.js';
 import { oldAuthRevision } from '../../kv/errors.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
 import type { RangePart, SteppedRange } from '../../kv/range.js';
@@ -7,7 +8,6 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
 import { isSerializableTxn } from '../../kv/txn.js';
 import { asError } from '../../lib/errors.js';
-import type { Slice, Task, TurnScheduler, WorkClass } from '../../admission/turn-scheduler.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';

@@ -1,8 +1,8 @@
+import { MAX_WEIGHT } from '../../admission/admission.js';
 import type { Credentials } from '../../kv/auth/permissions.js';
+import { CommandKind } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import type { Write, WriteCost } from '../../kv/txn-cost.js';
-import { MAX_WEIGHT } from '../../admission/admission.js';
-import { CommandKind } from '../../kv/commands.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 

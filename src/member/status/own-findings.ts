@@ -1,7 +1,7 @@
 /* What a member finds without asking others. It sends the result with its status. */
 import type { Owner } from '../../admission/callers.js';
-import { shortText } from '../../lib/logger.js';
 import { AlarmType } from '../../kv/alarms.js';
+import { shortText } from '../../lib/logger.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 import type { MaintenanceApi } from '../api.js';
 import { alarmFinding, type Named } from './checks.js';

@@ -1,7 +1,7 @@
+import { MEMBER } from '../../admission/callers.js';
 import type { ChangeLog } from '../../kv/change-log.js';
 import type { Steps } from '../../kv/steps.js';
 import type { Condition } from '../../lib/condition.js';
-import { MEMBER } from '../../admission/callers.js';
 import type { MemberContext } from '../context.js';
 import {
   hasLargePrevKvs,

@@ -1,13 +1,13 @@
+import { MEMBER } from '../../admission/callers.js';
+import { FairQueue } from '../../admission/fair-queue.js';
+import { ENDLESS, type Slice } from '../../admission/turn-scheduler.js';
 import type { ChangeLog } from '../../kv/change-log.js';
 import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { Steps } from '../../kv/steps.js';
 import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
-import { MEMBER } from '../../admission/callers.js';
-import { FairQueue } from '../../admission/fair-queue.js';
 import type { Random } from '../../lib/random.js';
-import { ENDLESS, type Slice } from '../../admission/turn-scheduler.js';
 import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
 import { stoppedError } from '../errors.js';
 import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';

@@ -4,10 +4,10 @@ import { once } from 'node:events';
 import { type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http';
 import { connect, type Socket } from 'node:net';
 import { test } from 'node:test';
+import { MemoryBudget } from '../../../src/admission/memory-budget.js';
 import { Gateway, type GatewayOptions } from '../../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../../src/api/http/routes.js';
 import { silentLogger as logger } from '../../../src/lib/logger.js';
-import { MemoryBudget } from '../../../src/admission/memory-budget.js';
 import { CallMeters } from '../../../src/rpc/call-meters.js';
 import { KVService, WatchResponse } from '../../../src/rpc/generated/etcdserverpb.js';
 import type {

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { MEMBER } from '../../../src/admission/callers.js';
+import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { assertLongKeysDoNotCollide, assertNoSlower, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
