@@ -1,7 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { PeerCertificate } from 'node:tls';
+import { CallMemory, type ChargedConnection } from '../admission/call-memory.js';
 import { asError } from '../lib/errors.js';
-import { CallMemory, type ChargedConnection } from '../net/call-memory.js';
 import type { CallMeter } from '../rpc/call-meters.js';
 import {
   type CallContext,
@@ -28,6 +28,7 @@ export interface Connection extends ChargedConnection {
   readonly peerCommonName: string | null;
   readonly peerCertificate: PeerCertificate | null;
   readonly lastReceivedAt: number;
+  readonly backlogMs: number;
   readonly isSlow: boolean;
   authenticateEarly(call: UnaryContext): void;
   interruptFrame(resume: () => void): void;
@@ -90,6 +91,10 @@ export abstract class Call implements CallContext, SendingCall {
 
   get peerAddress(): string {
     return this.connection.peerAddress;
+  }
+
+  get backlogMs(): number {
+    return this.connection.backlogMs;
   }
 
   get remainingMs(): number {

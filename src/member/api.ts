@@ -1,3 +1,6 @@
+import type { Admission } from '../admission/admission.js';
+import type { Owner } from '../admission/callers.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Backup } from '../backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../kv/alarms.js';
 import type { AuthView } from '../kv/auth/auth-store.js';
@@ -9,8 +12,6 @@ import type { KeyString } from '../kv/key.js';
 import type { MemberChange, MemberRecord } from '../kv/members.js';
 import type { RangePart } from '../kv/range.js';
 import type { KvResult } from '../kv/results.js';
-import type { Owner } from '../lib/fair-queue.js';
-import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { Configuration } from '../raft/messages.js';
 import type {
   DeleteRangeRequest,
@@ -57,6 +58,7 @@ export interface MemberApi {
   readonly revision: number;
   /** Runs all work for clients that can take long. */
   readonly scheduler: TurnScheduler;
+  readonly admission: Pick<Admission, 'refusesUnread'>;
   status(): MemberStatus;
   /** The latest configuration in the log says who votes. The list of members may differ. */
   readonly consensus: { readonly configuration: Configuration };
@@ -89,7 +91,8 @@ export interface MemberApi {
   stagesOf(call: RequestProgress, begunAt: number, endedAt: number): RequestStages;
 
   /**
-   * Appends a write to the log and calls back when this member has applied it.
+   * Appends a write to the log and calls back when this member has applied it. If the member is
+   * overloaded, it may call back before this method returns.
    *
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
    * @param decoded the request, if it is a deletion or a put with `ignore_value`, for its cost
@@ -131,7 +134,7 @@ export interface MemberApi {
    * Starts a watch. The listener is not called before this returns. The watch ends with `cancel`,
    * `onCompacted` or `onFailed`.
    *
-   * @throws MemberError MEMBER_TOO_MANY_WATCHES, MEMBER_STOPPED
+   * @throws MemberError MEMBER_STOPPED
    */
   watch(request: WatchRequest, listener: WatchListener): Watch;
 

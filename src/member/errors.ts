@@ -1,4 +1,6 @@
+import type { Leave } from '../admission/admission.js';
 import { RaftkvError } from '../lib/errors.js';
+import type { Done } from './api.js';
 import { formatId } from '../lib/ids.js';
 
 /**
@@ -38,7 +40,6 @@ export class InconsistentError extends RaftkvError {
  * | MEMBER_NO_LEADER              | no                                              |
  * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended             |
  * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended             |
- * | MEMBER_TOO_MANY_WATCHES       | does not concern writes                         |
  * | MEMBER_REPAIRING              | no                                              |
  * | MEMBER_STOPPED                | unknown for a pending write; no for a new one   |
  * | all other codes               | no: the request was rejected, or is not a write |
@@ -50,7 +51,6 @@ export type MemberErrorCode =
   | 'MEMBER_NO_LEADER'
   | 'MEMBER_TOO_MANY_REQUESTS'
   | 'MEMBER_REQUEST_TOO_LARGE'
-  | 'MEMBER_TOO_MANY_WATCHES'
   | 'MEMBER_STOPPED'
   | 'MEMBER_NOT_LEADER'
   | 'MEMBER_BAD_TRANSFEREE'
@@ -96,10 +96,20 @@ export type MemberErrorCode =
   | 'MEMBER_NOT_ENOUGH_STARTED'
   | 'MEMBER_UNHEALTHY';
 
-/** @param what the kind of pending work, in the plural */
-export function tooManyRequests(what: string): MemberError {
-  return new MemberError(
-    'MEMBER_TOO_MANY_REQUESTS',
-    `too many ${what} are pending; try again when some have ended`,
-  );
+/** Shared by all requests, because a stack trace costs more than serving a request. */
+export const OVERLOADED = new MemberError(
+  'MEMBER_TOO_MANY_REQUESTS',
+  'the member cannot finish the request in time; send fewer requests',
+);
+
+export function stoppedError(): MemberError {
+  return new MemberError('MEMBER_STOPPED', 'the member has stopped');
+}
+
+/** Returns a callback that ends a request for admission control, and then calls `done`. */
+export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
+  return (error, result) => {
+    leave(!(error instanceof MemberError));
+    done(error, result);
+  };
 }

@@ -1,3 +1,5 @@
+import type { Admission } from '../admission/admission.js';
+import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { Backup } from '../backup/format/writer.js';
 import { AlarmType } from '../kv/alarms.js';
 import { CommandKind } from '../kv/commands.js';
@@ -10,7 +12,6 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { TurnScheduler } from '../lib/turn-scheduler.js';
 import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
@@ -312,6 +313,10 @@ export class Member implements MemberApi {
 
   get scheduler(): TurnScheduler {
     return this.#parts.context.scheduler;
+  }
+
+  get admission(): Admission {
+    return this.#parts.context.admission;
   }
 
   linearizableRead(call?: RequestContext): Promise<void> {

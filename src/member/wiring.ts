@@ -12,6 +12,7 @@ import { MemberAuth, Tokens } from './auth.js';
 import { requireSupported } from './command-version.js';
 import type { LocalContext, MemberContext } from './context.js';
 import type { Environment } from './environment.js';
+import { stoppedError } from './errors.js';
 import { KnownMembers } from './identity/known-members.js';
 import { MemberIdentity } from './identity/member-identity.js';
 import { keepPublished, runPublisher } from './identity/publisher.js';
@@ -257,7 +258,13 @@ export function wire(
     const published = runPublisher(context, identity, barrier, propose);
     return [
       flusher.run(),
-      runRequestTimeouts(context, [pending, applier.waiters, peerAddresses, watches]),
+      runRequestTimeouts(context, [
+        local.admission,
+        pending,
+        applier.waiters,
+        peerAddresses,
+        watches,
+      ]),
       published.then(() => selfManagement.run()),
       published.then(() => keepPublished(context, identity, propose)),
       ...(autopilot ? [autopilot.run()] : []),
@@ -283,6 +290,7 @@ export function wire(
 
   /** Fails all pending requests and closes the watches, so that clients use another member. */
   function releaseClients(): void {
+    local.admission.failAll(stoppedError());
     pending.failAll();
     applier.waiters.failAll();
     leases.failAll();

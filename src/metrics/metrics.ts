@@ -1,4 +1,6 @@
 import type { Registry } from 'prom-client';
+import type { ConnectionBudget } from '../admission/connection-budget.js';
+import type { MemoryBudget } from '../admission/memory-budget.js';
 import type { LoginCounts } from '../api/auth/passwords.js';
 import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
@@ -11,8 +13,6 @@ import type { MemberApi, MemberStatus } from '../member/api.js';
 import { withCode } from '../member/status/findings.js';
 import type { MemberMeters } from '../member/status/meters.js';
 import { ALARM_NAMES } from '../member/status/own-findings.js';
-import type { ConnectionBudget } from '../net/connection-budget.js';
-import type { MemoryBudget } from '../net/memory-budget.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
@@ -170,6 +170,17 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
     'etcd_server_slow_apply_total',
     'Slow commands, see --warning-apply-duration.',
     meters.slowApplies,
+  );
+  const { shedCaller } = meters;
+  out.counter(
+    'raftkv_requests_shed_total',
+    'Requests that were refused because they could not finish in time.',
+    meters.shedRequests,
+  );
+  out.gauge(
+    'raftkv_shed_caller',
+    'The address of the latest such request, for 30 s.',
+    shedCaller ? [[{ host: shedCaller[1] }, 1]] : [],
   );
   const { slow, failed } = meters.readIndexes;
   out.counter(

@@ -11,7 +11,7 @@ import type { MemberHost } from '../lifecycle/ports.js';
 import type { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import { MAX_BUDGET_BYTES, MemoryBudget } from '../net/memory-budget.js';
+import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';

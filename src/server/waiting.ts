@@ -5,7 +5,7 @@ import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { WaitingPorts } from '../lifecycle/ports.js';
-import { ConnectionBudget } from '../net/connection-budget.js';
+import { ConnectionBudget } from '../admission/connection-budget.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';

@@ -3,12 +3,12 @@ import { readFileSync, statSync } from 'node:fs';
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse } from 'yaml';
+import { ConnectionBudget } from '../../src/admission/connection-budget.js';
+import { MemoryBudget } from '../../src/admission/memory-budget.js';
 import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/histogram.js';
 import { MaintenanceMeters, type MemberMeters } from '../../src/member/status/meters.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
 import { MetricsText } from '../../src/metrics/text.js';
-import { ConnectionBudget } from '../../src/net/connection-budget.js';
-import { MemoryBudget } from '../../src/net/memory-budget.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { Status } from '../../src/rpc/status.js';
 import { DiskMeters } from '../../src/storage/leveldb/level-disk.js';
@@ -48,6 +48,8 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
 });
 
 const initialMeters: MemberMeters = {
+  shedRequests: 0,
+  shedCaller: ['', '10.0.0.7', 1],
   recentLeaders: [],
   automaticRestore: undefined,
   leaderChanges: 0,

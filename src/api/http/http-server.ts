@@ -6,21 +6,21 @@ import {
   type ServerResponse,
 } from 'node:http';
 import type { Socket } from 'node:net';
+import type { ChargedConnection } from '../../admission/call-memory.js';
+import type { ServedConnection } from '../../admission/connection-budget.js';
+import {
+  type ConnectionMemory,
+  type Evictable,
+  type MemoryBudget,
+  STREAM_BYTES,
+} from '../../admission/memory-budget.js';
+import type { Task } from '../../admission/turn-scheduler.js';
 import {
   enforceHeadersTimeout,
   interceptHttpParser,
   onResponseEnded,
   RequestWithShortNames,
 } from '../../lib/private-fields.js';
-import type { Task } from '../../lib/turn-scheduler.js';
-import type { ChargedConnection } from '../../net/call-memory.js';
-import type { ServedConnection } from '../../net/connection-budget.js';
-import {
-  type ConnectionMemory,
-  type Evictable,
-  type MemoryBudget,
-  STREAM_BYTES,
-} from '../../net/memory-budget.js';
 import { addressOf } from '../../net/peer-address.js';
 
 /**

@@ -1,15 +1,16 @@
 import { asError } from '../../lib/errors.js';
 import type { MemberApi } from '../../member/api.js';
-import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
+import { KVService, RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { METHODS } from '../../rpc/generated/methods.js';
-import type {
-  CallContext,
-  CallStatus,
-  ServiceTable,
-  StreamHandler,
-  StreamListener,
-  UnaryHandler,
-  UnaryReply,
+import {
+  type CallContext,
+  type CallStatus,
+  type ServiceTable,
+  type StreamHandler,
+  type StreamListener,
+  TOO_MANY_REQUESTS,
+  type UnaryHandler,
+  type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
@@ -95,8 +96,12 @@ export class Interceptors {
   #unary(method: Method, handle: UnaryHandler): UnaryHandler {
     const { member, authorizer, audit, tracing, clock, logger } = this.parts;
     const expectedMs = method.blocking ? Infinity : this.parts.slowRequestMs;
+    const isNeverUrgent = method === KVService.Put || method === KVService.Range;
     return (request, call, reply) => {
       const begunAt = clock.now();
+      if (isNeverUrgent && member.admission.refusesUnread(call, begunAt)) {
+        return reply(TOO_MANY_REQUESTS);
+      }
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {
@@ -104,7 +109,7 @@ export class Interceptors {
         endTrace?.(failure);
         audit?.record(method, call, failure, () => summarizeRequest(method, request));
         const endedAt = clock.now();
-        if (endedAt - begunAt <= expectedMs) return;
+        if (endedAt - begunAt <= expectedMs || failure === TOO_MANY_REQUESTS) return;
         const responseBytes = response?.length ?? 0;
         const times = { begunAt, endedAt, idleMsBefore };
         this.#slowRequests.log({ method, call, request, failure, responseBytes, ...times });

@@ -1,16 +1,16 @@
+import { CallMemory, type ChargedConnection } from '../../admission/call-memory.js';
+import {
+  CALL_BYTES,
+  type ConnectionMemory,
+  type MemoryBudget,
+  STREAM_BYTES,
+} from '../../admission/memory-budget.js';
 import { statusOf } from '../../api/errors.js';
 import { LocalCall, type LocalServices } from '../../api/local-services.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import { TRUSTED } from '../../member/api.js';
-import { CallMemory, type ChargedConnection } from '../../net/call-memory.js';
-import {
-  CALL_BYTES,
-  type ConnectionMemory,
-  type MemoryBudget,
-  STREAM_BYTES,
-} from '../../net/memory-budget.js';
 import { type CallStatus, type ServerStream, TOO_MANY_REQUESTS } from '../../rpc/handlers.js';
 import { EtcdError, Status } from '../../rpc/status.js';
 import { type ByteSocket, FrameSocket } from '../frames.js';

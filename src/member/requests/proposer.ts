@@ -1,18 +1,26 @@
+import type { Leave } from '../../admission/admission.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
+import type { KvError } from '../../kv/errors.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
-import { OverloadedError } from '../../raft/errors.js';
-import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftNode } from '../../raft/node.js';
-import { MEMBER_BUDGET } from '../../rpc/handlers.js';
 import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { MemberContext } from '../context.js';
+import { leaving, type MemberError } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
-import { NO_COST, WriteCosts } from './write-costs.js';
+import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
+
+/** The writes of callers without credentials weigh more, because each user can be one of them. */
+const UNAUTHENTICATED_FACTOR = 16;
+/**
+ * The part of the leader's limit that the writes of one member can take. So the members slow down
+ * their busiest callers before the leader, which does not know callers, refuses anybody.
+ */
+const LOG_PART = 1 / 4;
 
 /**
  * Turns a write into a command, and proposes it to the leader. All writes take this way, except
@@ -22,7 +30,6 @@ import { NO_COST, WriteCosts } from './write-costs.js';
  * entered the log, or it is handed to PendingProposals, which ends it.
  */
 export class Proposer {
-  readonly #costs: WriteCosts;
   #refused = 0;
 
   constructor(
@@ -31,9 +38,7 @@ export class Proposer {
     private readonly pending: PendingProposals,
     private readonly noSpaceAlarm: NoSpaceAlarm,
     private readonly durations: RequestDurations,
-  ) {
-    this.#costs = new WriteCosts(context.consensus);
-  }
+  ) {}
 
   /** Writes that wait for their outcome. */
   get pendingCount(): number {
@@ -53,58 +58,66 @@ export class Proposer {
     done: Done<KvResult>,
     decoded?: Write,
   ): void {
-    const { clock, consensus } = this.context;
-    const { pending } = this;
-    const { owner } = call.budget ?? MEMBER_BUDGET;
-    const kv = this.context.kv();
-    const checked = decoded && this.#costs.check(kv, decoded, call.caller ?? null);
-    const cost = checked === undefined || checked instanceof Error ? NO_COST : checked;
+    const { clock, consensus, admission, raft } = this.context;
+    const cost = estimateCost(this.context.kv(), decoded, call.caller ?? null);
     const maxRequestBytes = COMMANDS[kind].isSizeLimited ? this.context.maxRequestBytes : Infinity;
-    const refusal =
-      writeRefusal(consensus, request.length, maxRequestBytes) ??
-      (checked instanceof Error ? checked : null) ??
-      this.#costs.refusalOf(owner, request.length, cost) ??
-      this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
-      capabilityRefusal(kind, kv.commandVersion);
-    if (refusal) {
-      this.#refused++;
-      const refuse = () => clock.defer(() => done(refusal));
-      // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange
-      // for the exceptions.
-      if (refusal.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
-      else refuse();
-      return;
-    }
-    const now = clock.now();
-    const deadline = now + this.context.requestTimeoutMs;
-    call.onStep?.('Send raft proposal');
-    const charged = this.#costs.charge(owner, request.length, cost, done);
-    const timed = this.durations.timed(metricNameOf(kind, request), charged, now);
-    const sequence = pending.add(timed, deadline, consensus.term);
+    const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
+    if (invalid) return this.#refuse(invalid, done);
+
     // Other members accept the administration of users and roles only with a user
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    const payload = encodeCommand(
-      kind,
-      pending.bootId,
-      sequence,
-      request,
-      caller ? withRevision(kv.auth, caller) : null,
-    );
+    // Taken before the write waits, so that a change of users in the meantime rejects it.
+    const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
+    const now = clock.now();
+    const start = (leave: Leave): void => {
+      const refusal =
+        this.noSpaceAlarm.reserveSpace(kind, request, cost.copiedBytes) ??
+        capabilityRefusal(kind, this.context.kv().commandVersion);
+      if (refusal) {
+        leave(false);
+        return this.#refuse(refusal, done);
+      }
+      const deadline = now + this.context.requestTimeoutMs;
+      const timed = this.durations.timed(metricNameOf(kind, request), leaving(leave, done), now);
+      const sequence = this.pending.add(timed, deadline, consensus.term);
+      const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
+      this.#send(sequence, payload, call, deadline);
+    };
+    const lane = admission.lanes[isUrgent(kind, decoded) ? 'urgentWrites' : 'writes'];
+    const factor = call.budget?.owner[0] === null ? UNAUTHENTICATED_FACTOR : 1;
+    const weight =
+      factor * weighWrite(cost, request.length / (LOG_PART * raft.maxUncommittedBytes));
+    lane.enter(call, weight, now, start, (error) => {
+      this.#refused++;
+      done(error);
+    });
+  }
+
+  #refuse(error: KvError | MemberError, done: Done<KvResult>): void {
+    this.#refused++;
+    const refuse = () => this.context.clock.defer(() => done(error));
+    // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange for
+    // the exceptions.
+    if (error.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
+    else refuse();
+  }
+
+  #send(sequence: number, payload: Buffer, call: RequestContext, deadline: number): void {
+    const { clock } = this.context;
+    const { pending } = this;
+    call.onStep?.('Send raft proposal');
+    const now = clock.now();
     const sendBefore = Math.min(deadline, now + (call.remainingMs ?? Infinity));
-    const send = (usesReserve = false, sentAt = clock.now()): void => {
+    const send = (sentAt = clock.now()): void => {
       if (sentAt >= sendBefore) return;
       call.logIndex = Infinity;
-      const onOutcome = (outcome: ProposalOutcome): void => {
+      this.node.propose(payload, sendBefore, (outcome) => {
         if (outcome.kind === 'appended') call.logIndex = outcome.index;
-        // The leader does not know whose writes have overloaded it.
-        const isOverload = outcome.kind === 'refused' && outcome.error instanceof OverloadedError;
-        if (isOverload && !usesReserve && this.#costs.hasLittlePending(owner)) send(true);
-        else pending.onAppendResult(sequence, outcome);
-      };
-      this.node.propose(payload, sendBefore, onOutcome, usesReserve);
+        pending.onAppendResult(sequence, outcome);
+      });
     };
-    pending.keep(sequence, payload.length, send);
-    send(false, now);
+    pending.keep(sequence, send);
+    send(now);
   }
 }

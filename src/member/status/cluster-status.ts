@@ -168,7 +168,7 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings: ownFindings(this.maintenance, kv().members(), this.undiscoveredIds),
+      findings: ownFindings(this.maintenance, kv().members(), this.undiscoveredIds, this.context.admission.shedCaller),
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

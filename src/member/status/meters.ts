@@ -66,6 +66,8 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     /** Writes that were rejected, lost or timed out. */
     failedProposals: proposer.failedCount,
     readIndexes: barrier.counts,
+    shedRequests: context.admission.refusedCount,
+    shedCaller: context.admission.shedCaller,
     keys: kv.liveKeys,
     /** -1 before the first compaction. */
     compactRevision: kv.compactRevision,

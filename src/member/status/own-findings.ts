@@ -1,5 +1,7 @@
 /* What a member finds without asking others. It sends the result with its status. */
+import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
+import { shortText } from '../../lib/logger.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 import type { MaintenanceApi } from '../api.js';
 import { alarmFinding, type Named, shownName } from './checks.js';
@@ -22,6 +24,7 @@ export function ownFindings(
   maintenance: Maintenance,
   members: readonly Named[],
   undiscoveredIds: readonly bigint[],
+  shedCaller: Owner | null,
 ): Finding[] {
   const alarms = [AlarmType.noSpace, AlarmType.corrupt].flatMap((type) => {
     const ids = maintenance.alarms(type).map(({ memberId }) => memberId);
@@ -30,7 +33,12 @@ export function ownFindings(
   const undiscovered = members
     .filter(({ id }) => undiscoveredIds.includes(id))
     .map((member) => finding('UNDISCOVERED', `its --join does not show ${shownName(member)}`));
-  return [...alarms, ...checkSpace(maintenance), ...undiscovered];
+  return [...alarms, ...checkSpace(maintenance), ...undiscovered, ...(shedCaller ? [shedding(shedCaller)] : [])];
+}
+
+function shedding([user, host]: Owner): Finding {
+  const caller = user ? `the user ${shortText(user)} at ${host}` : host;
+  return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
 }
 
 /** `StatusResponse.errors`. Tools of etcd call a member with such an error unhealthy. */

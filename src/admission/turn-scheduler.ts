@@ -1,6 +1,7 @@
-import type { Clock } from './clock.js';
-import { asError } from './errors.js';
-import { FairQueue, type Owner } from './fair-queue.js';
+import type { Clock } from '../lib/clock.js';
+import { asError } from '../lib/errors.js';
+import { type Owner } from './callers.js';
+import { FairQueue } from './fair-queue.js';
 
 /** How long tasks run before the event loop continues with timers, disks and sockets. */
 export const TURN_MS = 10;
@@ -10,7 +11,8 @@ export const SLICE_MS = 2;
 export const GETS_PER_READING = 17;
 
 /** The classes of work, in the order in which they run. `gets` are reads of one key. */
-export type WorkClass = 'consensus' | 'apply' | 'watches' | 'gets' | 'reads' | 'input';
+export type WorkClass =
+  'consensus' | 'apply' | 'admission' | 'watches' | 'gets' | 'reads' | 'input';
 
 /**
  * Does one step of limited size, or small steps until the slice is over. Must not throw.
@@ -27,29 +29,17 @@ export interface Slice {
 /** For work that no scheduler interrupts. */
 export const ENDLESS: Slice = { isOver: false };
 
-class Deadline implements Slice {
-  constructor(
-    private readonly clock: Pick<Clock, 'now'>,
-    private readonly end: number,
-  ) {}
-
-  get isOver(): boolean {
-    return this.clock.now() >= this.end;
-  }
-}
-
-class Lane extends FairQueue<{ readonly owner: Owner; readonly task: Task }> {
+class Lane {
+  readonly queue = new FairQueue<{ readonly owner: Owner; readonly task: Task }>();
   isRunning = false;
   #untimed = 0;
 
   /** @param tasksPerReading one of so many tasks that run at once is timed, and counts for all */
-  constructor(readonly tasksPerReading = 1) {
-    super();
-  }
+  constructor(readonly tasksPerReading = 1) {}
 
   /** Whether the next task may run at once, without a reading of the clock. */
   skipsReading(): boolean {
-    if (this.size > 0 || this.isRunning) return false;
+    if (this.queue.amount > 0 || this.isRunning) return false;
     this.#untimed = (this.#untimed + 1) % this.tasksPerReading;
     return this.#untimed > 0;
   }
@@ -70,6 +60,7 @@ export class TurnScheduler implements Slice {
   readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
     consensus: new Lane(),
     apply: new Lane(),
+    admission: new Lane(),
     watches: new Lane(),
     gets: new Lane(GETS_PER_READING),
     reads: new Lane(),
@@ -85,7 +76,7 @@ export class TurnScheduler implements Slice {
    */
   #spentMs = 0;
 
-  constructor(private readonly clock: Pick<Clock, 'now' | 'defer'>) {}
+  constructor(readonly clock: Clock) {}
 
   get isOver(): boolean {
     return this.#sliceEnd !== null && this.clock.now() >= this.#sliceEnd;
@@ -93,7 +84,13 @@ export class TurnScheduler implements Slice {
 
   /** The time of a whole turn from now on, for a step that must progress also in full turns. */
   wholeTurn(): Slice {
-    return new Deadline(this.clock, this.clock.now() + TURN_MS);
+    const { clock } = this;
+    const end = clock.now() + TURN_MS;
+    return {
+      get isOver() {
+        return clock.now() >= end;
+      },
+    };
   }
 
   /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */
@@ -105,9 +102,9 @@ export class TurnScheduler implements Slice {
     }
     const now = this.clock.now();
     const end = this.#sliceEnd ?? this.#turnEnd ?? now + TURN_MS - this.#spentMs;
-    const mustWait = now >= end || lane.isRunning || lane.size > 0;
+    const mustWait = now >= end || lane.isRunning || lane.queue.amount > 0;
     const hasWorkLeft = mustWait || this.#runSlice(lane, task, end);
-    if (hasWorkLeft) lane.push(owner, { owner, task });
+    if (hasWorkLeft) lane.queue.push(owner, { owner, task });
     if (this.#turnEnd !== null) return;
     if (this.#sliceEnd === null) this.#spentMs += lane.tasksPerReading * (this.clock.now() - now);
     if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
@@ -116,7 +113,7 @@ export class TurnScheduler implements Slice {
   /** Like `run`, but never calls `task` before it returns. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
     this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
-    this.#lanes[workClass].push(owner, { owner, task });
+    this.#lanes[workClass].queue.push(owner, { owner, task });
   }
 
   /** Runs a generator as a task. Resolves to its result, or rejects with its error. */
@@ -144,7 +141,7 @@ export class TurnScheduler implements Slice {
   readonly #nextTurn = (): void => {
     this.#turnEnd = null;
     this.#spentMs = 0;
-    const waiting = this.#inOrder.filter(({ size }) => size > 0);
+    const waiting = this.#inOrder.filter(({ queue }) => queue.amount > 0);
     for (const [place, lane] of waiting.entries()) {
       const now = this.clock.now();
       const leftMs = this.#openTurn(now + TURN_MS) - now;
@@ -157,13 +154,13 @@ export class TurnScheduler implements Slice {
    * are in different turns also on a simulated clock, which stands still meanwhile.
    */
   #runLane(lane: Lane, now: number, end: number): void {
-    for (let next = lane.shift(); next; next = now < end ? lane.shift() : undefined) {
+    for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {
       const begunAt = now;
-      const sliceEnd = lane.size > 0 ? Math.min(end, now + SLICE_MS) : end;
+      const sliceEnd = lane.queue.amount > 0 ? Math.min(end, now + SLICE_MS) : end;
       const hasWorkLeft = this.#runSlice(lane, next.task, sliceEnd);
       now = this.clock.now();
-      lane.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
-      if (hasWorkLeft) return lane.push(next.owner, next);
+      lane.queue.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
+      if (hasWorkLeft) return lane.queue.push(next.owner, next);
     }
   }
 
