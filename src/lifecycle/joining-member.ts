@@ -1,6 +1,7 @@
 import type { Choice, Restorer } from '../backup/restore/offers.js';
 import { requireBootstrap } from '../config/server-config.js';
 import type { MemberRecord } from '../kv/members.js';
+import { type Backoff, backoffMs } from '../lib/backoff.js';
 import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
@@ -35,8 +36,8 @@ import {
   urlOf,
 } from './survey.js';
 
-const MIN_PAUSE_MS = 50;
-const MAX_PAUSE_MS = 500;
+/** Between two surveys of a process that waits. */
+export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
 /** The length of a limited wait: the peers may be busy, or may not have applied an addition yet. */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
@@ -110,7 +111,7 @@ export class JoiningMember {
     let known: readonly string[] = [];
     let deadline = Infinity;
     let timeoutMs = DESCRIBE_TIMEOUT_MS;
-    for (let pauseMs = nextPauseMs(0); ; pauseMs = nextPauseMs(pauseMs)) {
+    for (let retries = 0; ; retries++) {
       const askedAt = clock.now();
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
       signal?.throwIfAborted();
@@ -130,7 +131,7 @@ export class JoiningMember {
       deadline = isLimited ? Math.min(deadline, clock.now() + JOIN_TIMEOUT_MS) : Infinity;
       if (clock.now() >= deadline) throw new MemberError('MEMBER_CANNOT_JOIN', reason);
       await onWait(reason);
-      await clock.sleep(pauseMs, signal);
+      await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
     }
   }
 
@@ -229,11 +230,6 @@ export class JoiningMember {
     if (!isRestored) return wait(`failed to restore ${location}`);
     return { ...ids, initialMembers: [], joinedMembers: [] };
   }
-}
-
-/** The backoff between two surveys of a process that waits. */
-export function nextPauseMs(pauseMs: number): number {
-  return Math.min(Math.max(MIN_PAUSE_MS, 2 * pauseMs), MAX_PAUSE_MS);
 }
 
 /** Not 0. */

@@ -1,3 +1,4 @@
+import { backoffMs } from '../lib/backoff.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { onAbort } from '../lib/on-abort.js';
@@ -15,7 +16,7 @@ import {
   isSupersededError,
   type NewIdentity,
 } from './decision.js';
-import { JoiningMember, nextPauseMs, randomId } from './joining-member.js';
+import { JoiningMember, randomId, SURVEY_BACKOFF } from './joining-member.js';
 import { MemberMonitor } from './monitor.js';
 import type { LifecyclePorts, Site } from './ports.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from './repair.js';
@@ -291,7 +292,7 @@ export class Lifecycle<Served> {
     const memberId = (await folders.readMarker('current'))?.memberId ?? null;
     const state = { name: 'unusable', memberId, memberName: settings.name, error } as const;
     let leaderUrls: readonly string[] = [];
-    for (let pauseMs = nextPauseMs(0); ; pauseMs = nextPauseMs(pauseMs)) {
+    for (let retries = 0; ; retries++) {
       const found = await survey(network.discovery(signal), memberId ?? 0n, leaderUrls);
       signal.throwIfAborted();
       const decision = decide(state, found, policy());
@@ -299,7 +300,7 @@ export class Lifecycle<Served> {
       if (decision.kind === 'setAside') break;
       ({ leaderUrls } = decision);
       await waiting.report(decision.reason);
-      await clock.sleep(pauseMs, signal);
+      await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
     }
     const text = 'the data of this member are damaged, and the others have a leader';
     const reason = error instanceof MemberError ? error : new MemberError('MEMBER_DATA_LOST', text);
