@@ -1,6 +1,4 @@
-import type { Leave } from '../admission/admission.js';
 import { RaftkvError } from '../lib/errors.js';
-import type { Done } from './api.js';
 import { formatId } from '../lib/ids.js';
 
 /**
@@ -104,12 +102,4 @@ export const OVERLOADED = new MemberError(
 
 export function stoppedError(): MemberError {
   return new MemberError('MEMBER_STOPPED', 'the member has stopped');
-}
-
-/** Returns a callback that ends a request for admission control, and then calls `done`. */
-export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
-  return (error, result) => {
-    leave(!(error instanceof MemberError));
-    done(error, result);
-  };
 }

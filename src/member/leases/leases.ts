@@ -23,7 +23,8 @@ import {
   type RequestContext,
 } from '../api.js';
 import type { MemberContext } from '../context.js';
-import { leaving, MemberError, stoppedError } from '../errors.js';
+import { MemberError, stoppedError } from '../errors.js';
+import { leaving } from '../requests/proposals.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 

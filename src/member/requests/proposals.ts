@@ -1,3 +1,4 @@
+import type { Leave } from '../../admission/admission.js';
 import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome, KvResult } from '../../kv/results.js';
 import { SeededMap } from '../../lib/seeded-map.js';
@@ -186,4 +187,12 @@ export function writeRefusal(
     );
   }
   return null;
+}
+
+/** Returns a callback that ends a request for admission control, and then calls `done`. */
+export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
+  return (error, result) => {
+    leave(!(error instanceof MemberError));
+    done(error, result);
+  };
 }

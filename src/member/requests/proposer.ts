@@ -8,9 +8,9 @@ import type { RaftNode } from '../../raft/node.js';
 import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { MemberContext } from '../context.js';
-import { leaving, type MemberError } from '../errors.js';
+import type { MemberError } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
-import { type PendingProposals, writeRefusal } from './proposals.js';
+import { leaving, type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
