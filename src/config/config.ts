@@ -8,11 +8,6 @@ import { type FlagTexts, type GatheredOptions, readEnvironment } from './flags.j
 import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import {
-  type ReplicaOptions,
-  selfManagementWarnings,
-  withReplicaDefaults,
-} from './self-management.js';
-import {
   currentName,
   type NameOf,
   type OptionKey,
@@ -20,6 +15,11 @@ import {
   options,
   type OptionValues,
 } from './options.js';
+import {
+  type ReplicaOptions,
+  selfManagementWarnings,
+  withReplicaDefaults,
+} from './self-management.js';
 import {
   configWarnings,
   flagOf,

@@ -20,7 +20,6 @@ import { HashRead, type KeySpaceHash } from './hash.js';
 import { decodeLeaseRecord, LeaseTable } from './lease-table.js';
 import { loadIndex, loadState, loadTable, type StateRecord, stateWrite } from './load.js';
 import { type MemberRecord, MemberTable } from './members.js';
-import { readTimeline, timelineFields, type TimelineRecord } from './timeline.js';
 import { Mvcc } from './mvcc.js';
 import type { KvStore, KvWrite, Revision } from './ports.js';
 import { openRange, type RangePart, readRangePart, type SteppedRange } from './range.js';
@@ -29,6 +28,7 @@ import type { ApplyOutcome } from './results.js';
 import { RevisionStore } from './revision-store.js';
 import type { ClusterSettings } from './settings.js';
 import { StepBudget, type Steps } from './steps.js';
+import { readTimeline, timelineFields, type TimelineRecord } from './timeline.js';
 import { openReadOnlyTxn } from './txn.js';
 import { costOfWrite, type Write, type WriteCost } from './txn-cost.js';
 

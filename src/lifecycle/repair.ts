@@ -7,19 +7,19 @@ import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, encodeTombstone } from '../kv/members.js';
 import type { KvWrite } from '../kv/ports.js';
-import { beginTimeline, raisedRevision } from '../kv/timeline.js';
 import { replay } from '../kv/replay.js';
+import { beginTimeline, raisedRevision } from '../kv/timeline.js';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Logger } from '../lib/logger.js';
-import { RaftLog } from '../raft/log.js';
-import { memberIdsOf } from '../raft/messages.js';
-import { hasQuorum } from '../raft/node.js';
-import { ask, type Discovery } from './survey.js';
-import type { Disk } from '../storage/disk.js';
-import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
 import { requireSupported } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import { type MemberDisk, openMemberDisk } from '../member/member-disk.js';
+import { RaftLog } from '../raft/log.js';
+import { memberIdsOf } from '../raft/messages.js';
+import { hasQuorum } from '../raft/node.js';
+import type { Disk } from '../storage/disk.js';
+import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
+import { ask, type Discovery } from './survey.js';
 
 /**
  * Added to the number of the last incarnation. The log may hold later incarnations, if this

@@ -1,3 +1,4 @@
+import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
 import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
@@ -11,7 +12,6 @@ import type { MemberHost } from '../lifecycle/ports.js';
 import type { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';

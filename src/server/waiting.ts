@@ -1,3 +1,4 @@
+import { ConnectionBudget } from '../admission/connection-budget.js';
 import { listenForHttp, type OpenListener } from '../api/http/listen.js';
 import { waitingRoutes } from '../api/http/routes.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
@@ -5,7 +6,6 @@ import { urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { WaitingPorts } from '../lifecycle/ports.js';
-import { ConnectionBudget } from '../admission/connection-budget.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import type { PortTls } from '../tls/port-tls.js';

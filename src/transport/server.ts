@@ -1,12 +1,12 @@
 import type { Socket } from 'node:net';
 import { TLSSocket } from 'node:tls';
+import { ConnectionBudget } from '../admission/connection-budget.js';
+import { MemoryBudget } from '../admission/memory-budget.js';
 import { GrpcServer } from '../http2/server.js';
 import { asError } from '../lib/errors.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
-import { ConnectionBudget } from '../admission/connection-budget.js';
 import { DisconnectedError } from '../net/handshake.js';
-import { MemoryBudget } from '../admission/memory-budget.js';
 import { remoteAddressOf } from '../net/peer-address.js';
 import {
   type ClusterDescription,

@@ -1,10 +1,10 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
+import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { decide } from '../../src/lifecycle/decide.js';
 import type { JoiningState, Policy } from '../../src/lifecycle/decision.js';
 import { type Answer, NO_ANSWER } from '../../src/lifecycle/survey.js';
-import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 
 /** The URL of a process is a letter, and its id the place of that in the alphabet. */

@@ -12,9 +12,9 @@ import {
 import { encodeMemberChange, type MemberChange } from '../../src/kv/members.js';
 import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../src/lifecycle/repair.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
 import { planRepair } from '../../src/member/membership/lost-majority.js';
-import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../src/lifecycle/repair.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';

@@ -3,8 +3,8 @@ import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { CommandKind, encodeCommand } from '../../src/kv/commands.js';
-import { makeEntry } from '../../src/raft/entry-codec.js';
 import { relate, type Timeline } from '../../src/member/identity/cluster-identity.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
 import { SetTimeline } from '../../src/rpc/generated/raftkv.commands.js';
 import {
   acceptsPeer,

@@ -22,9 +22,9 @@ import { LeaseCheckpoints } from '../../src/rpc/generated/raftkv.commands.js';
 import { Member as MemberMessage } from '../../src/rpc/generated/raftkv.store.js';
 import { kvDatabase } from '../../src/storage/disk.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
-import { testHandshake } from '../transport/member.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
+import { testHandshake } from '../transport/member.js';
 import { until } from '../until.js';
 import { memberHome, put, startLeader, write } from './support.js';
 

@@ -14,7 +14,7 @@ import {
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { encodeArgs, responseOf, type RpcName } from '../../src/transport/messages.js';
-import { FakeHandler, knowing, TestMember, testHandshake } from './member.js';
+import { FakeHandler, knowing, testHandshake, TestMember } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 
 /*

@@ -1,6 +1,6 @@
 import type { TestContext } from 'node:test';
-import { silentLogger } from '../../src/lib/logger.js';
 import { SystemClock } from '../../src/lib/clock.js';
+import { silentLogger } from '../../src/lib/logger.js';
 import { type HandshakeParts, MemberHandshake } from '../../src/lifecycle/handshake.js';
 import type { PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
 import { PeerSecret, type Secrets } from '../../src/tls/peer-secret.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { makeEntry } from '../../src/raft/entry-codec.js';
 import type { Credentials } from '../../src/member/identity/member-identity.js';
+import { makeEntry } from '../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
 import { FakeHandler, knowing, TestMember } from './member.js';

@@ -14,8 +14,8 @@ import {
 import { encodeLeaseKey } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
 import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
-import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
 import { BLOCK_BYTES, blockKey, removalsOf, restoreRefused } from '../../kv/restore.js';
+import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';

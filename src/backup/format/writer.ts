@@ -1,10 +1,10 @@
 import { type AuthRecord, decodeAuthRecord, encodeUser, Role } from '../../kv/auth/auth-store.js';
 import { decodeLeaseRecord, encodeLeaseKey, type LeaseRecord } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord } from '../../kv/load.js';
-import { readTimeline, timelineChain } from '../../kv/timeline.js';
 import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
+import { readTimeline, timelineChain } from '../../kv/timeline.js';
 import { deletedKeyOf } from '../../kv/wire/key-value.js';
 import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
 import { bboltChunks, type Bucket, type Pair } from './bbolt.js';

@@ -168,7 +168,12 @@ export class StatusReporter {
       uptimeSeconds: seconds(now - this.#startedAt),
       hasVacancy: this.hasVacancy(),
       errors: etcdErrors(this.maintenance),
-      findings: ownFindings(this.maintenance, kv().members(), this.undiscoveredIds, this.context.admission.shedCaller),
+      findings: ownFindings(
+        this.maintenance,
+        kv().members(),
+        this.undiscoveredIds,
+        this.context.admission.shedCaller,
+      ),
       secondClusterUrl: this.secondClusterUrl,
       discoveryGaps: this.discoveryGaps,
       backups: this.describeBackups?.(),

@@ -33,7 +33,12 @@ export function ownFindings(
   const undiscovered = members
     .filter(({ id }) => undiscoveredIds.includes(id))
     .map((member) => finding('UNDISCOVERED', `its --join does not show ${shownName(member)}`));
-  return [...alarms, ...checkSpace(maintenance), ...undiscovered, ...(shedCaller ? [shedding(shedCaller)] : [])];
+  return [
+    ...alarms,
+    ...checkSpace(maintenance),
+    ...undiscovered,
+    ...(shedCaller ? [shedding(shedCaller)] : []),
+  ];
 }
 
 function shedding([user, host]: Owner): Finding {

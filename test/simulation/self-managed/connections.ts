@@ -37,8 +37,8 @@ export class Connections {
     readonly process: MemberProcess,
   ) {
     this.#boot = process.boot;
-    const { callPeer } = world.network.peerClient(process);
-    const sending = world.network.transport(process);
+    const { network } = world;
+    const sending = { ...network.transport(process), ...network.peerClient(process) };
     const routed =
       <Args extends unknown[], Reply>(send: (to: bigint, ...args: Args) => Promise<Reply>) =>
       async (peer: bigint, ...args: Args): Promise<Reply | null> => {
@@ -54,7 +54,7 @@ export class Connections {
       forwardProposals: routed(sending.forwardProposals),
       readIndex: routed(sending.readIndex),
       forwardRequest: routed(sending.forwardRequest),
-      callPeer: routed(callPeer),
+      callPeer: routed(sending.callPeer),
       isDown: async (peer) => !this.peerOf(peer) && this.#closedPorts.has(peer),
     };
   }

@@ -110,7 +110,8 @@ export class Ledger {
       const other = healthy
         .flat()
         .find(
-          ({ replica, keys }) => replica.environment === environment && `${keys}` !== `${one.keys}`,
+          ({ replica, keys }) =>
+            replica.environment === environment && keys.join() !== one.keys.join(),
         );
       const text = () => `${name} and ${other?.replica.name} differ, and both report health`;
       assertInvariant(other === undefined, 'health', text);

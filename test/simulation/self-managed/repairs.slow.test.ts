@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { runRepairSeed } from './run-repair.js';
 import { override } from '../override.js';
+import { runRepairSeed } from './run-repair.js';
 import type { WorldOptions } from './world.js';
 
 const SEEDS = 10;

@@ -1,13 +1,13 @@
 import type { Restorer } from '../../../src/backup/restore/offers.js';
+import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
+import { raisedRevision } from '../../../src/kv/timeline.js';
+import type { Logger } from '../../../src/lib/logger.js';
+import type { Resources } from '../../../src/lib/resources.js';
 import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
 import { Lifecycle } from '../../../src/lifecycle/lifecycle.js';
 import type { LifecyclePorts, MemberHost, Network, Site } from '../../../src/lifecycle/ports.js';
 import { type DataFolders, SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
 import { isEstablished, NO_ANSWER } from '../../../src/lifecycle/survey.js';
-import type { Resources } from '../../../src/lib/resources.js';
-import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
-import { raisedRevision } from '../../../src/kv/timeline.js';
-import type { Logger } from '../../../src/lib/logger.js';
 import { MemberError } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
 import { isDamage, openMemberDisk } from '../../../src/member/member-disk.js';

@@ -1,5 +1,6 @@
 import { CommandKind } from '../../../src/kv/commands.js';
 import { RaftkvError } from '../../../src/lib/errors.js';
+import type { Discovery } from '../../../src/lifecycle/survey.js';
 import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import {
@@ -16,7 +17,6 @@ import { Ledger } from './ledger.js';
 import { calm, type Profile } from './profile.js';
 import type { Replica } from './replica.js';
 import { heal } from './run-seed.js';
-import type { Discovery } from '../../../src/lifecycle/survey.js';
 import { type Ports, World, type WorldOptions } from './world.js';
 
 /** Election timeouts in which every member surveys the others, and a diverged one stops. */

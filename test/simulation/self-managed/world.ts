@@ -1,6 +1,6 @@
-import type { Discovery } from '../../../src/lifecycle/survey.js';
-import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
 import { asError } from '../../../src/lib/errors.js';
+import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
+import type { Discovery } from '../../../src/lifecycle/survey.js';
 import type { Member } from '../../../src/member/member.js';
 import { Network, type NetworkOptions } from '../../../src/testing/simulation/network.js';
 import { raftOf } from '../raft-of.js';
