@@ -1,6 +1,7 @@
 import type { PeerAddress, PeerClient, Transport } from '../../../src/raft/ports.js';
 import type { Introduction } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { Handshake, HandshakeAnswer } from '../../../src/transport/handshake.js';
+import type { RpcName } from '../../../src/transport/messages.js';
 import { PORT_CLOSED } from './addresses.js';
 import type { MemberProcess } from './member-process.js';
 import type { World } from './world.js';
@@ -39,22 +40,21 @@ export class Connections {
     this.#boot = process.boot;
     const { network } = world;
     const sending = { ...network.transport(process), ...network.peerClient(process) };
-    const routed =
-      <Args extends unknown[], Reply>(send: (to: bigint, ...args: Args) => Promise<Reply>) =>
-      async (peer: bigint, ...args: Args): Promise<Reply | null> => {
+    const routed = <Name extends RpcName>(name: Name) =>
+      (async (peer: bigint, args: never, timeoutMs: number) => {
         if (!this.peerOf(peer)) await this.#attempts.get(peer);
         const to = this.peerOf(peer);
-        return to ? send(to.endpoint, ...args) : null;
-      };
+        return to ? sending[name](to.endpoint, args, timeoutMs) : null;
+      }) as (typeof sending)[Name];
     this.transport = {
-      requestVote: routed(sending.requestVote),
-      appendEntries: routed(sending.appendEntries),
-      installSnapshot: routed(sending.installSnapshot),
-      timeoutNow: routed(sending.timeoutNow),
-      forwardProposals: routed(sending.forwardProposals),
-      readIndex: routed(sending.readIndex),
-      forwardRequest: routed(sending.forwardRequest),
-      callPeer: routed(sending.callPeer),
+      requestVote: routed('requestVote'),
+      appendEntries: routed('appendEntries'),
+      installSnapshot: routed('installSnapshot'),
+      timeoutNow: routed('timeoutNow'),
+      forwardProposals: routed('forwardProposals'),
+      readIndex: routed('readIndex'),
+      forwardRequest: routed('forwardRequest'),
+      callPeer: routed('callPeer'),
       isDown: async (peer) => !this.peerOf(peer) && this.#closedPorts.has(peer),
     };
   }
