@@ -2,13 +2,14 @@ import assert from 'node:assert/strict';
 import { createServer, type Http2Server } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { after, before, test } from 'node:test';
+import { Cluster } from '../cluster/harness.js';
 import { messages } from '../wire/etcd-messages.js';
 import { framed, type Reply } from '../wire/grpc-connection.js';
 import { decode, encode, type Fields } from '../wire/protobuf.js';
-import { measureApplication, measureOwn } from './embedded.js';
+import { measureApplication } from './embedded.js';
 import { measureKeys } from './keys.js';
 import { rateOf, runLoad, summaryOf } from './load.js';
-import { measureLocks } from './locks.js';
+import { contend } from './locks.js';
 import { usageOf } from './process-usage.js';
 import { median } from './report.js';
 import { benchKey, benchValue, workloads } from './workloads.js';
@@ -154,12 +155,10 @@ test('rateOf fails when a call fails', async () => {
   await assert.rejects(rateOf(2, failing, brief), /the tenth/);
 });
 
-test('measureLocks and measureEmbedded return rates', async () => {
-  const rows = await measureLocks('raftkv', 3, brief, brief.warmUpMs);
-  for (const row of rows) assert.match(row, /^raftkv: \d+ (?:hand-overs|locks)\/s /);
-  const own = await measureOwn(brief, 4_000);
-  assert.equal(own.length, 6);
-  for (const { perSecond } of own) assert.ok(perSecond > 0);
+test('contend returns the rate of hand-overs', async (t) => {
+  const cluster = await Cluster.start({ program: 'raftkv', members: 1 });
+  t.after(() => cluster.destroy());
+  assert.ok((await contend(cluster, 3, brief)) > 0);
 });
 
 test('measureApplication reports memory', () => {

@@ -3,17 +3,14 @@ import { availableParallelism, cpus, loadavg, release, tmpdir, type } from 'node
 import { resolve } from 'node:path';
 import { parseArgs } from 'node:util';
 import { etcdRelease, isInstalled, type Program } from '../cluster/harness.js';
-import { measureApplication, measureEmbedded } from './embedded.js';
+import { measureApplication } from './embedded.js';
 import { measureKeys } from './keys.js';
-import { measureLeases } from './leases.js';
-import { measureLocks } from './locks.js';
 import { measureSpike } from './overload.js';
 import { drawPicture, nameApart, PICTURED_LOADS, PICTURED_RTT_MS } from './picture.js';
 import { coreTimes } from './process-usage.js';
-import { renderResults, resultsAsJson } from './report.js';
+import { renderResults } from './report.js';
 import { type Contestant, type RoundResult, runRound, type Timing } from './round.js';
 import { measureSteady, type SteadyOptions } from './steady.js';
-import { measureWatches } from './watches.js';
 
 const USAGE = `npm run bench -- [options]
 
@@ -25,7 +22,6 @@ Loads a cluster of three members on this machine and one of etcd, if it is insta
   --programs LIST  raftkv,etcd or one of them
   --baseline DIR   compare with the build in another working tree instead of etcd
   --secret         compare members that have a peer secret with members that have none, instead of etcd
-  --json FILE      write all figures there, too
 
 In place of that:
   --steady         the load of a small Kubernetes control plane, sent on schedule. Needs Go
@@ -38,10 +34,7 @@ In place of that:
     --seconds N      length of each spike (default 15)
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
   --keys N         one member with so many keys; one round by default. --only sorted or random: the order of the writes
-  --leases N       what so many leases cost
-  --watches N      what so many watches cost
-  --locks N        how often a lock changes hands among so many
-  --embedded       an application that is a member itself: its speed and its memory
+  --embedded       the memory of an application that is a member itself
 `;
 
 const { values } = parseArgs({
@@ -49,7 +42,6 @@ const { values } = parseArgs({
     help: { type: 'boolean', default: false },
     rounds: { type: 'string' },
     quick: { type: 'boolean', default: false },
-    json: { type: 'string' },
     only: { type: 'string', multiple: true, default: [] },
     programs: { type: 'string', default: 'raftkv,etcd' },
     baseline: { type: 'string' },
@@ -64,9 +56,6 @@ const { values } = parseArgs({
     seconds: { type: 'string', default: '15' },
     picture: { type: 'string' },
     keys: { type: 'string' },
-    leases: { type: 'string' },
-    watches: { type: 'string' },
-    locks: { type: 'string' },
     embedded: { type: 'boolean', default: false },
   },
 });
@@ -101,29 +90,7 @@ if (programs.length === 0) {
   throw new Error('nothing to measure: run npm run build first, or install etcd');
 }
 
-if (values.leases !== undefined) {
-  for (const program of programs) {
-    for (const row of await measureLeases(program, Number(values.leases))) console.log(row);
-  }
-  process.exit();
-}
-
-if (values.watches !== undefined) {
-  for (const program of programs) {
-    for (const row of await measureWatches(program, Number(values.watches))) console.log(row);
-  }
-  process.exit();
-}
-
-if (values.locks !== undefined) {
-  for (const program of programs) {
-    for (const row of await measureLocks(program, Number(values.locks), timing)) console.log(row);
-  }
-  process.exit();
-}
-
 if (values.embedded) {
-  for (const row of await measureEmbedded(timing, programs.includes('etcd'))) console.log(row);
   for (const outstanding of [1, 10]) console.log(measureApplication(100_000, outstanding));
   process.exit();
 }
@@ -184,7 +151,6 @@ console.log(
   `medians of ${rounds} round(s); ratios are of figures of one round, with their range\n`,
 );
 console.log(renderResults(results));
-if (values.json !== undefined) writeFileSync(values.json, resultsAsJson(results));
 if (values.picture !== undefined) {
   const caption =
     `Three members and the client on ${availableParallelism()} cores. ` +

@@ -90,15 +90,3 @@ export function renderResults(results: Results): string {
     '\n\n',
   );
 }
-
-/** All measurements of each round. */
-export function resultsAsJson(results: Results): string {
-  const rounds = [...results].map(([program, all]) => [
-    program,
-    all.map(({ loads, figures }) => ({
-      loads: Object.fromEntries(loads),
-      figures: Object.fromEntries(figures),
-    })),
-  ]);
-  return JSON.stringify(Object.fromEntries(rounds), null, 2);
-}
