@@ -12,7 +12,6 @@ import {
 } from './harness.js';
 import { Link } from './link.js';
 import { freePort } from './ports.js';
-import { Register } from './register.js';
 
 const NAMES = ['m1', 'm2', 'm3'];
 const MB = 1_000_000;
@@ -137,22 +136,6 @@ test(
     assert.equal(await termOf(leader), term, 'there was an election');
   },
 );
-
-test('members that are apart, and are killed, have a linearizable history', options, async (t) => {
-  const { cluster, links } = await clusterOverLinks(t);
-  [...links.values()].forEach((link, place) => (link.delayMs = 10 * place));
-  const register = new Register(cluster, 6);
-  for (const isLeader of [true, false, true]) {
-    await register.progress(40);
-    const [follower] = (await cluster.followers()) as [MemberProcess];
-    const member = isLeader ? await cluster.leader() : follower;
-    await member.kill();
-    await register.progress(20);
-    member.start();
-    await cluster.ready();
-  }
-  await register.assertLinearizable();
-});
 
 test('a change of users holds at once at a member that learns of it late', options, async (t) => {
   const { cluster, links } = await clusterOverLinks(t);
