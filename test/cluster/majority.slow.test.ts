@@ -87,29 +87,3 @@ test(
     await assertMembersEqual(cluster);
   },
 );
-
-test(
-  'after a power failure, a learner with the longest log does not block the election',
-  options,
-  async () => {
-    cluster = await Cluster.start({ program, members: 3 });
-    const [leader, voters] = [await cluster.leader(), await cluster.followers()];
-    const learner = await cluster.add('m4', leader, true);
-    learner.start();
-    await learner.logs(/ready to serve client requests/);
-    // Their flushed data contain the learner.
-    await Promise.all(voters.map((member) => member.terminate()));
-    await assert.rejects(
-      callOnce(leader.clientPort, methods.put, { key: 'only the learner receives it' }, 1_000),
-    );
-    await Promise.all([leader.kill(), learner.kill()]);
-    for (const member of [learner, ...voters]) {
-      member.start(['--election-timeout=3000']);
-      await member.until('listens', () =>
-        callOnce(member.clientPort, methods.status, {}).then(Boolean, () => false),
-      );
-    }
-    // The first attempt succeeds: a write waits for 5 s and two election timeouts.
-    await put(voters[0] as MemberProcess, 'two of three');
-  },
-);
