@@ -1,4 +1,3 @@
-import assert from 'node:assert/strict';
 import { afterEach, test } from 'node:test';
 import { methods } from '../wire/etcd-messages.js';
 import {
