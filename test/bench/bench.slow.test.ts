@@ -168,11 +168,11 @@ test('measureApplication reports memory', () => {
 test('measureKeys returns durations for each contestant', async () => {
   const names = ['first', 'second'];
   const contestants = names.map((name) => ({ name, program: 'raftkv' as const }));
-  const results = await measureKeys(contestants, 500, ['random'], { turns: 2, settleMs: 0 });
+  const results = await measureKeys(contestants, 500, { turns: 2, settleMs: 0 });
   for (const name of names) {
     const { figures } = results.get(name)!;
-    assert.ok(figures.get('random: list 500 keys, p50 ms')! > 0);
-    assert.ok(figures.get('random: backup, ms')! > 0);
-    assert.ok(figures.get('random: slowest get during the backup, ms')! > 0);
+    assert.ok(figures.get('list 500 keys, p50 ms')! > 0);
+    assert.ok(figures.get('backup, ms')! > 0);
+    assert.ok(figures.get('slowest get during the backup, ms')! > 0);
   }
 });

@@ -48,16 +48,14 @@ interface Runner {
 }
 
 /**
- * Measures one member of each contestant with `totalKeys` keys, a multiple of 500. Does so twice:
- * values that were written in the order of their keys are neighbours on the disk, and others are
- * not.
+ * Measures one member of each contestant with `totalKeys` keys, a multiple of 500. The keys are
+ * written in random order, so the values of a list are not neighbours on the disk.
  *
  * @returns the results by name of the contestant
  */
 export async function measureKeys(
   contestants: readonly Contestant[],
   totalKeys: number,
-  only: string[],
   timing = { turns: TURNS, settleMs: SETTLE_MS },
 ): Promise<Map<string, RoundResult>> {
   assert.ok(
@@ -66,24 +64,22 @@ export async function measureKeys(
   );
   const results = emptyResults(contestants);
   const extraArgs = [`--quota-backend-bytes=${QUOTA_BYTES}`];
-  for (const order of only.length > 0 ? only : ['sorted', 'random']) {
-    const clusters: Cluster[] = [];
-    try {
-      const runners: Runner[] = [];
-      for (const { name, program, executable } of contestants) {
-        const cluster = await Cluster.prepare({ program, members: 1, extraArgs });
-        clusters.push(cluster);
-        const member = cluster.member('m1');
-        member.executable = executable ?? member.executable;
-        const { figures } = results.get(name)!;
-        runners.push({ member, report: (row, value) => figures.set(`${order}: ${row}`, value) });
-      }
-      const numbers = Uint32Array.from({ length: totalKeys }, (_, number) => number);
-      if (order === 'random') shuffle(numbers);
-      await measureMembers(runners, numbers, timing);
-    } finally {
-      for (const cluster of clusters) await cluster.destroy();
+  const clusters: Cluster[] = [];
+  try {
+    const runners: Runner[] = [];
+    for (const { name, program, executable } of contestants) {
+      const cluster = await Cluster.prepare({ program, members: 1, extraArgs });
+      clusters.push(cluster);
+      const member = cluster.member('m1');
+      member.executable = executable ?? member.executable;
+      const { figures } = results.get(name)!;
+      runners.push({ member, report: (row, value) => figures.set(row, value) });
     }
+    const numbers = Uint32Array.from({ length: totalKeys }, (_, number) => number);
+    shuffle(numbers);
+    await measureMembers(runners, numbers, timing);
+  } finally {
+    for (const cluster of clusters) await cluster.destroy();
   }
   return results;
 }

@@ -33,7 +33,7 @@ In place of that:
     --spike CPU:N    thousandths of a core, and requests per second; may be repeated (default 250:3000, 100:2000)
     --seconds N      length of each spike (default 15)
   --picture FILE   the steady load apart and on loopback, and three rows at full load, drawn as SVG
-  --keys N         one member with so many keys; one round by default. --only sorted or random: the order of the writes
+  --keys N         one member with so many keys, written in random order; one round by default
   --embedded       the memory of an application that is a member itself
 `;
 
@@ -133,7 +133,7 @@ for (let round = 0; round < rounds; round++) {
       results.get(name)?.push(result);
     }
   } else {
-    for (const [name, result] of await measureKeys(inTurn, Number(values.keys), values.only)) {
+    for (const [name, result] of await measureKeys(inTurn, Number(values.keys))) {
       results.get(name)?.push(result);
     }
   }
