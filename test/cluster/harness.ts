@@ -9,7 +9,7 @@ import { ETCD_VERSION, withoutPatch } from '../../src/lib/version.js';
 import { isWindows } from '../systems.js';
 import { until } from '../until.js';
 import { type Method, methods } from '../wire/etcd-messages.js';
-import { GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
+import { GrpcConnection, messagesOf, type Metadata } from '../wire/grpc-connection.js';
 import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
 import { freePort } from './ports.js';
 
@@ -67,8 +67,10 @@ export async function call(
   method: Method,
   fields: Fields,
   timeoutMs = CALL_TIMEOUT_MS,
+  metadata?: Metadata,
 ): Promise<Decoded> {
-  const reply = await connection.call(method.path, encode(method.request, fields), timeoutMs);
+  const request = encode(method.request, fields);
+  const reply = await connection.call(method.path, request, timeoutMs, metadata);
   const [message] = messagesOf(reply.body);
   if (reply.status !== 0) throw new CallError(reply.status, reply.message);
   if (message === undefined) throw new CallError(reply.status, 'reply without a message');
@@ -81,10 +83,11 @@ export async function callOnce(
   method: Method,
   fields: Fields,
   timeoutMs?: number,
+  metadata?: Metadata,
 ): Promise<Decoded> {
   const connection = await GrpcConnection.open('127.0.0.1', port);
   try {
-    return await call(connection, method, fields, timeoutMs);
+    return await call(connection, method, fields, timeoutMs, metadata);
   } finally {
     connection.close();
   }

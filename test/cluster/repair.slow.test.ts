@@ -13,6 +13,7 @@ import {
   TEST_TIMEOUT_MS,
 } from './harness.js';
 import { type Replica, scenario } from './replicas.js';
+import { put } from './restore.js';
 
 /*
  * The majority of a cluster is lost, and one member continues as a new cluster.
@@ -33,12 +34,6 @@ const commandAt = ({ clientPort }: MemberProcess, line: string, input = '') =>
   raftkv([...line.split(' '), `--endpoints=127.0.0.1:${clientPort}`, '--command-timeout=60s'], {
     input,
   });
-
-/** Resolves to the revision. */
-async function put({ clientPort }: MemberProcess, key: string): Promise<bigint> {
-  const { header } = await callOnce(clientPort, methods.put, { key, value: 'v' });
-  return (header as Decoded)['revision'] as bigint;
-}
 
 async function clusterIdOf(member: MemberProcess): Promise<bigint> {
   const { header } = await callOnce(member.clientPort, methods.status, {});

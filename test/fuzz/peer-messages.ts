@@ -31,10 +31,6 @@ import { randomBytes } from '../rpc/random-message.js';
 
 const MAX_DEPTH = 6;
 
-function pick<T>(random: SeededRandom, values: readonly T[]): T {
-  return values[random.below(values.length)] as T;
-}
-
 function likelyValue(
   random: SeededRandom,
   { kind, message, isKey, isBig }: Field,
@@ -43,7 +39,7 @@ function likelyValue(
   if (message) return likelyMessage(random, message, depth + 1);
   if (kind === 'bool') return random.below(3) === 0;
   if (kind === 'string' || kind === 'bytes') {
-    const text = pick(random, ['', '\0', 'a', 'a', 'b', 'c', 'root']);
+    const text = random.pick(['', '\0', 'a', 'a', 'b', 'c', 'root']);
     return kind === 'string' || isKey ? text : Buffer.from(text);
   }
   const isShort = kind === 'enum' || kind.endsWith('32');
@@ -51,7 +47,7 @@ function likelyValue(
     isShort ? 2 ** 31 - 1 : 2 ** 53 - 1,
     kind.startsWith('int') || kind === 'enum' ? -1 : 9,
   ];
-  const value = random.chance(0.9) ? pick(random, [0, 0, 1, 2, 3]) : pick(random, extremes);
+  const value = random.chance(0.9) ? random.pick([0, 0, 1, 2, 3]) : random.pick(extremes);
   return isBig ? BigInt(value) : value;
 }
 
@@ -104,7 +100,7 @@ export function likelyCommand(random: SeededRandom): Buffer {
     return encodeCommand(CommandKind.publishMember, 1, 1, published);
   }
   const txn = [CommandKind.txn, etcd.TxnRequest] as (typeof REQUESTS)[number];
-  const [kind, type, operation] = random.chance(0.4) ? txn : pick(random, REQUESTS);
+  const [kind, type, operation] = random.chance(0.4) ? txn : random.pick(REQUESTS);
   const request = type.encode(likelyMessage(random, type));
   const caller = random.chance(0.2) ? { user: 'root', revision: random.below(3) } : null;
   return encodeCommand(
@@ -124,9 +120,9 @@ function likelyPayload(random: SeededRandom): Buffer {
 
 /** Never concerns the member itself, which stops when it is removed. */
 function likelyChange(random: SeededRandom): ChangeOfOne {
-  const id = pick(random, [0n, 2n, 7n, 7n, 8n]);
-  const peerURLs = pick(random, [[], [''], [`http://h${id}:1`]]);
-  const kind = pick(random, ['add', 'add', 'promote', 'remove', 'update'] as const);
+  const id = random.pick([0n, 2n, 7n, 7n, 8n]);
+  const peerURLs = random.pick([[], [''], [`http://h${id}:1`]]);
+  const kind = random.pick(['add', 'add', 'promote', 'remove', 'update'] as const);
   return { kind, id, peerURLs, isLearner: random.chance(0.7) };
 }
 
@@ -158,7 +154,7 @@ export function likelyRequest(
   const near = (value: number): number =>
     random.chance(0.9)
       ? value
-      : pick(random, [0, Math.max(0, value - 1), value + 1, 2 ** 48, 2 ** 53 - 9]);
+      : random.pick([0, Math.max(0, value - 1), value + 1, 2 ** 48, 2 ** 53 - 9]);
   // A higher term ends the leadership, so it is rare.
   const term =
     role === 'leader' && random.chance(0.9) ? currentTerm : near(Math.max(1, currentTerm));
@@ -179,7 +175,7 @@ export function likelyRequest(
         'requestVote',
         'callPeer',
       ] as const);
-  const name = pick(random, names);
+  const name = random.pick(names);
   switch (name) {
     case 'appendEntries': {
       const prevLogIndex = near(log.lastIndex);
@@ -213,7 +209,7 @@ export function likelyRequest(
       };
       const chunk = {
         ...likelyMessage(random, SnapshotChunk),
-        table: pick(random, ['meta', 'lease', 'member', '']),
+        table: random.pick(['meta', 'lease', 'member', '']),
       };
       const data = random.chance(0.8) ? seal(SnapshotChunk.encode(chunk)) : randomBytes(random, 9);
       const position = { transferId: near(1), offset: near(0), done: random.chance(0.5) };

@@ -1,9 +1,9 @@
 import { type ClientRequest, type IncomingMessage, request as httpRequest } from 'node:http';
 import { text } from 'node:stream/consumers';
-import { CallError } from '../cluster/harness.js';
+import { call, CallError, callOnce } from '../cluster/harness.js';
 import type { Method } from '../wire/etcd-messages.js';
-import { CONNECTION_LOST, GrpcConnection, messagesOf } from '../wire/grpc-connection.js';
-import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
+import { CONNECTION_LOST, type GrpcConnection, type Metadata } from '../wire/grpc-connection.js';
+import type { Decoded, Fields } from '../wire/protobuf.js';
 
 export const KIB = 1024;
 export const MIB = 1024 * KIB;
@@ -12,8 +12,6 @@ export const WATCH_PATH = '/etcdserverpb.Watch/Watch';
 export const NO_SPACE = 'etcdserver: mvcc: database space exceeded';
 /** After this time a client gives up a request. */
 const ATTEMPT_MS = 30_000;
-
-export type Metadata = readonly (readonly [string, string])[];
 
 export const mib = (bytes: number): string => `${Math.round(bytes / MIB)} MiB`;
 export const base64 = (value: string | Buffer): string => Buffer.from(value).toString('base64');
@@ -27,34 +25,18 @@ export const below = (folder: string) => ({ key: folder, range_end: `${folder.sl
 export const metadataOf = (token: string): Metadata => (token === '' ? [] : [['token', token]]);
 
 /** Makes one gRPC call. @throws CallError */
-export async function callOn(
+export function callOn(
   connection: GrpcConnection,
   method: Method,
   fields: Fields,
   token: string,
 ): Promise<Decoded> {
-  const request = encode(method.request, fields);
-  const reply = await connection.call(method.path, request, ATTEMPT_MS, metadataOf(token));
-  const [message] = messagesOf(reply.body);
-  if (reply.status !== 0 || message === undefined) {
-    throw new CallError(reply.status, reply.message);
-  }
-  return decode(method.response, message);
+  return call(connection, method, fields, ATTEMPT_MS, metadataOf(token));
 }
 
 /** Makes one gRPC call on a new connection. */
-export async function callAt(
-  port: number,
-  method: Method,
-  fields: Fields,
-  token = '',
-): Promise<Decoded> {
-  const connection = await GrpcConnection.open(HOST, port);
-  try {
-    return await callOn(connection, method, fields, token);
-  } finally {
-    connection.close();
-  }
+export function callAt(port: number, method: Method, fields: Fields, token = ''): Promise<Decoded> {
+  return callOnce(port, method, fields, ATTEMPT_MS, metadataOf(token));
 }
 
 /** Sends an HTTP request on a new connection: a POST if it has a body. */

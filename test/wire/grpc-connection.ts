@@ -10,6 +10,8 @@ export interface Reply {
   readonly body: Buffer;
 }
 
+export type Metadata = readonly (readonly [string, string])[];
+
 export const CONNECTION_LOST = -1;
 export const STREAM_RESET = -2;
 
@@ -139,7 +141,7 @@ export class GrpcConnection {
     path: string,
     body: Buffer,
     done: (reply: Reply) => void,
-    metadata?: readonly (readonly [string, string])[],
+    metadata?: Metadata,
     staysOpen = false,
   ): void {
     if (this.#failure !== null) {
@@ -163,12 +165,7 @@ export class GrpcConnection {
   }
 
   /** Makes a call and waits for its end; `timeoutMs` after which it counts as lost. */
-  call(
-    path: string,
-    message: Uint8Array,
-    timeoutMs = 15_000,
-    metadata?: readonly (readonly [string, string])[],
-  ): Promise<Reply> {
+  call(path: string, message: Uint8Array, timeoutMs = 15_000, metadata?: Metadata): Promise<Reply> {
     return new Promise((resolve) => {
       const timer = setTimeout(() => {
         resolve({

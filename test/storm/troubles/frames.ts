@@ -9,7 +9,8 @@ import {
   HEADERS,
   message,
 } from '../../http2/raw-client.js';
-import { KIB, type Metadata } from '../requests.js';
+import type { Metadata } from '../../wire/grpc-connection.js';
+import { KIB } from '../requests.js';
 
 /* Frames that an ordinary client would not send. */
 

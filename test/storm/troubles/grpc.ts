@@ -12,19 +12,10 @@ import {
 } from '../../http2/raw-client.js';
 import { collidingStreamIds } from '../../lib/collisions.js';
 import { auth, messages, methods } from '../../wire/etcd-messages.js';
-import { framed, type GrpcConnection } from '../../wire/grpc-connection.js';
+import { framed, type GrpcConnection, type Metadata } from '../../wire/grpc-connection.js';
 import { encode } from '../../wire/protobuf.js';
 import { VICTIM } from '../honest-client.js';
-import {
-  below,
-  callOn,
-  KIB,
-  type Metadata,
-  metadataOf,
-  MIB,
-  times,
-  WATCH_PATH,
-} from '../requests.js';
+import { below, callOn, KIB, metadataOf, MIB, times, WATCH_PATH } from '../requests.js';
 import { LARGE_KEYS, SMALL_KEYS, type Trouble } from '../trouble.js';
 import {
   callFrames,
