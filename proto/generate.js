@@ -7,7 +7,7 @@ import { build } from 'esbuild';
 import { commitOf } from './commit.js';
 
 const root = fileURLToPath(new URL('..', import.meta.url));
-// In node_modules, the compiled file finds the packages that it imports.
+// Compile into node_modules, so that the compiled file finds the packages that it imports.
 const folder = mkdtempSync(join(root, 'node_modules', '.generator-'));
 try {
   const outfile = join(folder, 'main.mjs');

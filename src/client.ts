@@ -1,5 +1,5 @@
 /**
- * A coordinator for a cluster that runs elsewhere: begin with {@link connect}. Loads no native
+ * A coordinator for a cluster that runs elsewhere. Start with {@link connect}. Loads no native
  * module and no server code. The requests of the etcd API are in `raftkv/etcd`.
  *
  * @module raftkv/client

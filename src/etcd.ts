@@ -1,5 +1,5 @@
 /**
- * The requests and messages of the etcd API, for what a coordinator does not offer: begin with
+ * The requests and messages of the etcd API, for what a coordinator does not offer. Start with
  * {@link RemoteClient}. Loads no native module and no server code.
  *
  * @module raftkv/etcd

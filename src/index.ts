@@ -1,5 +1,5 @@
 /**
- * An application becomes a member of a cluster and coordinates through it: begin with
+ * Makes an application a member of a cluster, so that it can coordinate through it. Start with
  * {@link startNode}.
  *
  * @module raftkv

@@ -47,7 +47,7 @@ const BIG_CODECS: Readonly<Record<string, Codec>> = {
 
 const KEY_CODEC: Codec = { ...STRING, read: 'key', write: 'key' };
 
-/** The fields of type `bytes` that are keys if a request has them. */
+/** In a request, `bytes` fields with these names are keys. */
 const KEY_FIELDS = ['key', 'range_end', 'name'];
 
 /** Keywords, and names that the generated `read` uses itself. */
@@ -87,7 +87,7 @@ function codecOf(field: Field, message: Message): Codec {
   return kind === 'bytes' && KEY_FIELDS.includes(name) && isRequest(message) ? KEY_CODEC : codec;
 }
 
-/** Package mvccpb has the parts of responses. */
+/** The messages in package mvccpb are parts of responses. */
 function isRequest({ packageName, name }: Message): boolean {
   return packageName !== 'mvccpb' && !name.endsWith('Response');
 }

@@ -34,7 +34,7 @@ export const ${identifier}Type: EnumType = ${description};
 `;
 }
 
-/** The type and the codec of a message, after those of the types that it declares. */
+/** Returns the type and codec of a message, preceded by the code for its nested types. */
 export function messageCode(message: Message): string {
   const { identifier, fullName } = message;
   const inner = [...message.enums.map(enumCode), ...message.messages.map(messageCode)];

@@ -60,7 +60,10 @@ export interface Method {
   readonly rules: MethodRules;
 }
 
-/** MethodRules of options.proto. The loader gives a repeated field with one value as that value. */
+/**
+ * MethodRules of options.proto. If a repeated field has only one value, the loader returns that
+ * value instead of an array.
+ */
 interface MethodRules {
   readonly access?: string;
   readonly audit?: string;

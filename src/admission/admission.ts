@@ -3,9 +3,9 @@ import { CallerTree, MEMBER, type Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
 import type { Task, TurnScheduler } from './turn-scheduler.js';
 
-/** The weight that can run in a lane. A small request weighs 1. */
+/** The total weight of the requests that can run at once in a lane. A small request weighs 1. */
 export const MAX_WEIGHT = 16_000;
-/** The weight behind which a request can wait. */
+/** The maximum weight that may be queued ahead of a new request. */
 const MAX_BACKLOG = 32_000;
 
 /**
@@ -29,16 +29,19 @@ export const CAPACITIES = {
 const TARGET_DELAY_MS = 500;
 /** The window does not shrink below this weight. */
 const MIN_WINDOW = 64;
-/** A connection that has nothing else in a lane may exceed its limits by this factor. */
+/** A connection with no other request in a lane may exceed the lane's limits by this factor. */
 const RESERVE_FACTOR = 4 / 3;
-/** After a refusal, a lane refuses on arrival for this time. */
+/** For this long after a refusal, a lane may refuse requests as soon as they arrive. */
 const SHEDDING_MS = 1_000;
 /** While requests are refused, a connection may have unread input for this time. */
 const MAX_UNREAD_MS = 300;
 /** How long refusals are reported. */
 const REPORT_MS = 30_000;
 
-/** What admission needs of a call. The member's own calls have no budget, and never wait. */
+/**
+ * The properties of a call that admission control uses. The member's own calls have no budget, and
+ * never wait.
+ */
 export interface AdmittedCall {
   readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
   readonly remainingMs?: number;
@@ -57,7 +60,7 @@ export interface AdmissionOptions {
   readonly timeout: Error;
 }
 
-/** Decides whether a request starts, waits or is refused. See docs/decisions/0050. */
+/** Decides whether a request starts, waits or is refused. See docs/design/overload.md. */
 export class Admission {
   readonly lanes = Object.fromEntries(
     Object.entries(CAPACITIES).map(([kind, capacity]) => [kind, new Lane(this, capacity)]),
@@ -68,7 +71,10 @@ export class Admission {
 
   constructor(readonly options: AdmissionOptions) {}
 
-  /** The caller of the latest refusal, if that is recent. Callers with a long backlog get them. */
+  /**
+   * The caller of the latest refused request, if the refusal is recent. Refusals go to callers with
+   * a long backlog.
+   */
   get shedCaller(): Owner | null {
     const last = this.#lastRefusal;
     return last && this.options.clock.now() - last.at < REPORT_MS ? last.owner : null;
@@ -119,8 +125,8 @@ interface Waiter {
  * callers take turns. A request is refused when its turn comes too late for its deadline. While
  * that happens, callers with a long backlog are refused on arrival.
  *
- * The window is measured as in TCP: one request at a time is the probe, and a request that is done
- * acknowledges all that started before it. So a lost request does not occupy the window.
+ * The window is measured as in TCP: one request at a time is the probe, and a completed request
+ * acknowledges all requests that started before it. So a lost request does not occupy the window.
  */
 class Lane {
   /** The weight of the requests that have started and not ended. */
@@ -131,7 +137,10 @@ class Lane {
   readonly #waiters = new Map<number, Waiter>();
   #lastId = 0;
   #isDrainScheduled = false;
-  /** The sum of all weights that have started, and its value at the latest one that is done. */
+  /**
+   * The total weight of all started requests, and that total at the start of the newest request
+   * that has completed.
+   */
   #started = 0;
   #acknowledged = 0;
   /** Infinity while the lane is not congested. */
@@ -147,7 +156,7 @@ class Lane {
   ) {}
 
   /**
-   * Calls either `start` or `fail`, possibly before it returns. Hot.
+   * Calls either `start` or `fail`, possibly before it returns. This is a hot path.
    *
    * @param weight a positive integer
    * @param now clock reading (ms)
@@ -189,7 +198,7 @@ class Lane {
       this.#waiters.delete(id);
       fail(error);
     }
-    // If all requests in the window were lost, only a further one can open it again.
+    // If all requests in the window were lost, only a new request can open it again.
     if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
   }
 
@@ -216,7 +225,7 @@ class Lane {
     return now - this.#refusedAt < SHEDDING_MS;
   }
 
-  /** The weight behind which a new request may wait. */
+  /** The maximum weight that may be queued ahead of a new request. */
   #maxBacklog(leftMs: number, now: number): number {
     if (!this.#isShedding(now)) return MAX_BACKLOG;
     const weightPerMs = Math.min(this.#window, this.capacity) / (this.#averageMs + 1);
@@ -234,7 +243,7 @@ class Lane {
     if (!this.#probe || running.amount === 0) {
       this.#probe = { position, inFlight: this.#inFlight, startedAt: now };
     }
-    // Finding the owner takes time, and makes no difference while the lane is almost empty.
+    // Finding the owner's node takes time, and makes no difference while the lane is almost empty.
     const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
     const node = isCounted ? running.at(owner) : running;
     node.add(weight);

@@ -2,10 +2,10 @@ import { Revocable } from '../lib/revocable.js';
 import type { Owner } from './callers.js';
 import { type ConnectionMemory, SMALL_RESPONSE_BYTES } from './memory-budget.js';
 
-/** What the memory of a call needs of its connection. */
+/** What CallMemory needs from the call's connection. */
 export interface ChargedConnection {
   readonly memory: ConnectionMemory;
-  /** Whether a read may begin or continue whose reply has this size. */
+  /** Whether a read with a reply of this size may begin or continue. */
   hasRoom(bytes: number): boolean;
   onAuthenticated(user: string): void;
 }
@@ -13,7 +13,7 @@ export interface ChargedConnection {
 /** The `CallBudget` of a client's call, whatever its protocol. */
 export class CallMemory {
   #chargedBytes = 0;
-  /** The part of it that `hold` has charged. */
+  /** The part of `#chargedBytes` that `hold` has charged. */
   #heldBytes = 0;
   /** The size of the reply for which the handler has asked for room. */
   #wantedBytes = 0;
@@ -54,7 +54,7 @@ export class CallMemory {
     this.connection.memory.add(bytes);
   }
 
-  /** Sets the memory of the request. May reject the call. */
+  /** Sets the memory that is charged for the request. May reject the call. */
   hold(bytes: number): void {
     const more = bytes - this.#heldBytes;
     this.#heldBytes = bytes;

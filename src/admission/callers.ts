@@ -1,7 +1,7 @@
 /**
- * For whom work is done or memory is held. Fairness compares users first, then the hosts of a user,
- * then the connections of a host. The user is null until the client has authenticated, and empty if
- * it need not.
+ * The caller on whose behalf work is done or memory is held. Fairness compares users first, then
+ * the hosts of a user, then the connections of a host. The user is null until the client has
+ * authenticated, and empty if it does not need to authenticate.
  */
 export type Owner = readonly [user: string | null, host: string, connection: number];
 
@@ -9,8 +9,9 @@ export type Owner = readonly [user: string | null, host: string, connection: num
 export const MEMBER: Owner = ['', 'member', 0];
 
 /**
- * How much all callers have of something, or one user, host or connection. The amount of a node
- * includes its parts. The nodes of a subclass are instances of that subclass.
+ * Tracks an amount, such as memory, for all callers together and for each user, host and
+ * connection. The amount of a node includes its parts. The nodes of a subclass are instances of
+ * that subclass.
  */
 export class CallerTree {
   amount = 0;
@@ -47,7 +48,10 @@ export class CallerTree {
     if (this.amount === 0) this.remove();
   }
 
-  /** Call it when the amount is 0. Also removes a host and a user without other connections. */
+  /**
+   * Removes this node, whose amount must be 0. Also removes its host and user if they have no other
+   * connections.
+   */
   remove(): void {
     this.whole?.parts.delete(this.name);
     if (this.whole?.parts.size === 0) this.whole.remove();
@@ -67,7 +71,10 @@ export class CallerTree {
     return part?.parts.size ? part.largest(isSpared) : part;
   }
 
-  /** Whether another user, host of the user or connection of the host has over twice as much. */
+  /**
+   * Whether another user, another host of the same user, or another connection of the same host has
+   * more than twice the amount.
+   */
   hasLargerRival(path: readonly unknown[], level = 0): boolean {
     const own = this.parts.get(path[level]);
     if ((this.largestPart()?.amount ?? 0) > 2 * (own?.amount ?? 0)) return true;

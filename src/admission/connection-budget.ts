@@ -5,19 +5,24 @@ import { remoteAddressOf } from '../net/peer-address.js';
 import { CallerTree } from './callers.js';
 import type { ConnectionMemory } from './memory-budget.js';
 
-/** The first bytes, the handshakes and the login of an honest client may take this long. */
+/** The time that a well-behaved client may take for its first bytes, handshakes and login. */
 const GRACE_MS = 2_000;
-/** Users leave this part of the places to new connections, whose user is not known yet. */
+/**
+ * This fraction of the connection slots is reserved for new connections, whose user is not known
+ * yet.
+ */
 const ENTRANCE_PART = 1 / 16;
-/** The search for an idle connection compares so many. */
+/** The number of connections that one search for an idle connection compares. */
 const SAMPLE_SIZE = 64;
 
 /** A connection that a server has taken over. */
 export interface ServedConnection {
   readonly memory: ConnectionMemory;
-  /** Monotonic time in ms since which it is silent. Infinity while it has a call. */
+  /**
+   * The monotonic time (ms) since which the connection has been idle. Infinity while it has a call.
+   */
   readonly idleSince: number;
-  /** Closes it at once. Its client connects again before its next call. */
+  /** Closes the connection at once. Its client reconnects before its next call. */
   closeIdle(): void;
 }
 
@@ -39,7 +44,10 @@ class Group extends CallerTree {
     return this.places.values().next().value;
   }
 
-  /** Compares a sample, and other ones next time. Only those of a host that has most of them. */
+  /**
+   * Returns the longest idle connection in a sample, and rotates the set so that the next sample
+   * differs. If one host has most of the connections, only that host is sampled.
+   */
   longestIdle(except?: Place): Place | undefined {
     const host = this.largestPart();
     const { places } = host && 2 * host.amount > this.amount ? host : this;
@@ -59,14 +67,15 @@ class Group extends CallerTree {
 /**
  * Limits the number of connections to several ports, so that no client can keep others out.
  *
- * At the limit, a new connection replaces one without a user, or an idle one of the user who has
- * most. When it has got its user and the places for users are taken, another connection must go:
- * one of a user or a host that has more than twice as many, or an idle one, or else the new one.
+ * At the limit, a new connection replaces an unauthenticated connection, or an idle connection of
+ * the user with the most connections. If the slots for authenticated connections are full when it
+ * authenticates, one connection must be closed. That is a connection of a user or host that has
+ * more than twice as many, or an idle connection, or else the new connection itself.
  */
 export class ConnectionBudget {
   open = 0;
   refused = 0;
-  /** Without those that were closed to make room. */
+  /** Excludes connections that were closed to make room. */
   readonly #places = new Map<Socket, Place>();
   readonly #strangers = new Group();
   readonly #users = new Group();
@@ -94,7 +103,7 @@ export class ConnectionBudget {
     return true;
   }
 
-  /** Called when a server has got the connection. */
+  /** Called when a server has taken over the connection. */
   handOver(socket: Socket, connection: ServedConnection): void {
     const place = this.#places.get(wrappedSocketOf(socket) ?? socket);
     if (!place) return;
@@ -110,8 +119,8 @@ export class ConnectionBudget {
   }
 
   /**
-   * Connections that have just arrived are the last choice, unless they take half of all places.
-   * Otherwise clients that connect together would replace each other.
+   * Chooses a connection to close. Connections that have just arrived are the last choice, unless
+   * they take half of all slots. Otherwise clients that connect together would replace each other.
    */
   #unused(): Place | undefined {
     const oldest = this.#strangers.first;

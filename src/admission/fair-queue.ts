@@ -1,15 +1,22 @@
 import { Fifo } from '../lib/fifo.js';
 import { CallerTree } from './callers.js';
 
-/** The most rounds that a group loses for one item. A pause of the process is not its fault. */
+/**
+ * The maximum number of rounds that a group can lose for one item, because a pause of the process
+ * is not the group's fault.
+ */
 const MAX_ROUNDS = 50;
-/** The turns of callers without credentials count more: each user can also be one of them. */
+/**
+ * Turns of unauthenticated clients cost more, because any user could also connect without
+ * credentials.
+ */
 const STRANGER_COST = 4;
 
 /**
  * A queue in which groups take turns, and within each group its subgroups (deficit round robin).
- * New groups alternate with those that have had a turn: a client that asks for little does not wait
- * for a round of all busy ones, and none starves. Items with the same path keep their order.
+ * New groups alternate with those that have had a turn. So a client that asks for little does not
+ * wait for a full round of busy clients, and no client starves. Items with the same path keep their
+ * order.
  *
  * Invariant: each group is in one of `#current`, `#new`, `#old`. Only `#current` may be empty.
  */
@@ -19,7 +26,7 @@ export class FairQueue<T> extends CallerTree {
   readonly #old = new Fifo<this>();
   #current: this | undefined;
   #isNewNext = true;
-  /** As a group: the turns that it has used in advance. */
+  /** The turns that this group has used in advance. */
   #usedTurns = 0;
 
   /**

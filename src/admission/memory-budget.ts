@@ -15,26 +15,40 @@ export const SMALL_RESPONSE_BYTES = 64 * 1024;
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
-/** While this part of the budget is held, those who hold most get no more watches. */
+/**
+ * While more than this fraction of the budget is in use, the clients that hold the most get no more
+ * watches.
+ */
 const MAX_GROWTH_PART = 1 / 2;
 const SMALL_CONNECTION_PART = 1 / 256;
-/** What callers without credentials keep when the budget is full, so that they can log in. */
+/**
+ * The fraction that unauthenticated clients may keep when the budget is full, so that they can log
+ * in.
+ */
 const LOGIN_PART = 1 / 64;
-/** A connection that holds more than this part gets errors for its requests, and stays open. */
+/**
+ * A connection that holds more than this fraction of the budget gets errors for its requests, but
+ * stays open.
+ */
 const MAX_CONNECTION_PART = 5 / 8;
-/** A client that has not read this part gets no more replies or events for now. */
+/**
+ * A client whose unread data exceed this fraction of the budget gets no more replies or events for
+ * now.
+ */
 const UNREAD_PART = 1 / 16;
 
 /** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
-/** Then it must read at a rate at which it would have read them in this time. */
+/**
+ * After the grace period, a client must read fast enough to consume its responses within this time.
+ */
 const MAX_READ_MS = 30_000;
 /**
- * A client may read nothing for this time while the budget is beyond its limit. It is long because
+ * A client may read nothing for this time while the budget is over its limit. It is long because
  * socket buffers and HTTP/2 windows show the progress of a slow client only in steps of megabytes.
  */
 const MAX_READ_PAUSE_MS = 20_000;
-/** How often the clients are checked while responses wait, or the budget is beyond its limit. */
+/** How often the clients are checked while responses wait, or the budget is over its limit. */
 const CHECK_INTERVAL_MS = 100;
 
 /** A connection, as the budget sees it. */
@@ -43,7 +57,10 @@ export interface Evictable {
   readonly peerAddress: string;
   /** Rejects requests that were not executed yet, until about `bytes` are released. */
   rejectRequests(bytes: number): void;
-  /** Closes the connection. May be called within any charge, so its calls must end later. */
+  /**
+   * Closes the connection. May be called within any charge, so the connection must end its calls
+   * asynchronously.
+   */
   evict(): void;
 }
 
@@ -52,9 +69,9 @@ export interface MemoryBudgetOptions {
   /** Whether clients must authenticate. By default they need not. */
   readonly isAuthEnabled?: () => boolean;
   readonly logger?: Logger;
-  /** That of the member. By default the budget has its own. */
+  /** The member's scheduler. By default the budget creates its own. */
   readonly scheduler?: TurnScheduler;
-  /** The class of the work for its connections. By default `input`. */
+  /** The scheduler's work class for the connections of this budget. By default `input`. */
   readonly workClass?: WorkClass;
 }
 
@@ -66,29 +83,33 @@ interface Waiter {
 }
 
 /**
- * The memory that clients take from a member, on all its ports.
+ * Limits the memory that a member uses for clients, across all its ports.
  *
- * All that the member holds for a connection is charged to its `ConnectionMemory`: open calls,
- * requests, watches, unread responses. A charge always succeeds. If it takes the budget beyond its
- * limit, a connection is evicted before the charge returns: the largest one of the largest host of
- * the largest user. It loses requests that were not executed yet, or else it is closed. So a user
- * gets no more memory by opening more connections.
+ * Everything that the member holds for a connection is charged to its `ConnectionMemory`: open
+ * calls, requests, watches, unread responses. A charge always succeeds. If it takes the budget
+ * beyond its limit, a connection is evicted before the charge returns: the largest connection of
+ * the largest host of the largest user. That connection loses requests that were not executed yet,
+ * or else it is closed. So a user gets no more memory by opening more connections.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
- * built. A single one may exceed it. While responses wait, the user who has most of them loses the
- * connections that read too slowly. While the budget is beyond its limit, all that read nothing can
- * be evicted.
+ * built. A single response may exceed this reserve. While responses wait, the user with the most
+ * unread responses loses the connections that read too slowly. While the budget is beyond its
+ * limit, any client that reads nothing can be evicted.
  *
- * Callers that are not authenticated get a quarter of the limit together. Beyond it, one of them is
- * evicted. They also go before all users, because each user can be one of them too.
+ * Unauthenticated clients share a quarter of the limit. Above that, one of them is evicted. They
+ * are also evicted before any user, because any user could also connect without credentials.
  *
- * Invariant: its totals are the sums over the open connections. When a charge returns, they hold at
- * most three quarters of the limit besides the reserve, and those that are not authenticated at
- * most one quarter. Only the charges that a connection makes during its eviction return earlier.
+ * Invariant: the budget's totals are the sums over the open connections. When a charge returns, the
+ * connections hold at most three quarters of the limit besides the reserve, and unauthenticated
+ * connections hold at most one quarter. Only the charges that a connection makes during its
+ * eviction return earlier.
  */
 export class MemoryBudget {
   readonly limitBytes: number;
-  /** The size of each of the two quarters. */
+  /**
+   * A quarter of the limit. This is the size of the reserve, and the limit for unauthenticated
+   * clients.
+   */
   readonly quarterBytes: number;
   readonly scheduler: TurnScheduler;
   readonly workClass: WorkClass;
@@ -96,17 +117,19 @@ export class MemoryBudget {
   evictions = 0;
   /** The `heldBytes` of all connections, by owner. */
   readonly held = new CallerTree();
-  /** The sum of their `reservedBytes`. */
+  /** The sum of the `reservedBytes` of all connections. */
   reservedBytes = 0;
-  /** By the last part of their owner. */
+  /** Keyed by the connection id in the owner. */
   readonly #connections = new Map<unknown, ConnectionMemory>();
   #lastId = 0;
   #isEnforcing = false;
   #waiters = new FairQueue<Waiter>();
-  /** Waiters for which the current search has found no room. Null: no search is under way. */
+  /**
+   * The waiters for which the current search has found no room. Null if no search is in progress.
+   */
   #passed: Waiter[] | null = null;
   #needsSearch = false;
-  /** Alternates, so that a new waiter passes a backlog, and none starves. */
+  /** Alternates, so that a new waiter can overtake a backlog and no waiter starves. */
   #isBacklogFirst = false;
   #stopChecking: (() => void) | null = null;
   /** Clock reading (ms). */
@@ -123,12 +146,12 @@ export class MemoryBudget {
     this.#log = new LimitedLog(options.logger ?? silentLogger);
   }
 
-  /** All that is charged. */
+  /** The total of all charges. */
   get bytes(): number {
     return this.held.amount + this.reservedBytes;
   }
 
-  /** What the callers that are not authenticated hold. */
+  /** The memory that unauthenticated clients hold. */
   get strangerBytes(): number {
     return this.held.parts.get(null)?.amount ?? 0;
   }
@@ -138,7 +161,7 @@ export class MemoryBudget {
     return this.reservedBytes <= this.quarterBytes;
   }
 
-  /** Begins to count for a new connection, which must close the result. */
+  /** Starts accounting for a new connection. The connection must close the returned object. */
   open(connection: Evictable, isAuthenticated = !this.#isAuthEnabled()): ConnectionMemory {
     const host = withoutPort(connection.peerAddress);
     const owner: Owner = [isAuthenticated ? '' : null, host, ++this.#lastId];
@@ -147,7 +170,7 @@ export class MemoryBudget {
     return memory;
   }
 
-  // For the connections
+  // Methods that ConnectionMemory calls
 
   addWaiter(waiter: Waiter): void {
     this.#waiters.push(waiter.owner, waiter);
@@ -190,7 +213,7 @@ export class MemoryBudget {
       }
       if (this.scheduler.isOver) return true;
     }
-    // In a new queue they keep the order of this search, in which those that had room came last.
+    // The new queue keeps the order of this search, in which owners that had room came last.
     this.#waiters = new FairQueue();
     for (const waiter of passed) this.#waiters.push(waiter.owner, waiter, this.#isBacklogFirst);
     this.#passed = null;
@@ -220,8 +243,8 @@ export class MemoryBudget {
   }
 
   /**
-   * The connection that was just charged is spared unless it is large: otherwise many small ones
-   * could keep out each request that is larger than they are.
+   * The connection that was just charged is spared unless it is large. Otherwise many small
+   * connections could keep out every request that is larger than they are.
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
@@ -264,7 +287,10 @@ export class MemoryBudget {
     this.#evictReaders(stopped, stopped, () => this.bytes <= this.limitBytes);
   }
 
-  /** Evicts those of `slow` that belong to the user who has most among `readers`. */
+  /**
+   * Evicts the connections in `slow` that belong to the user with the most unread bytes in
+   * `readers`.
+   */
   #evictReaders(
     slow: readonly ConnectionMemory[],
     readers: readonly ConnectionMemory[],
@@ -297,17 +323,20 @@ export class MemoryBudget {
   }
 }
 
-/** What one connection holds. After `close` it ignores all changes. Hot: each call is charged. */
+/**
+ * The memory that one connection holds. After `close` it ignores all changes. This is a hot path,
+ * because every call is charged.
+ */
 export class ConnectionMemory {
   usage: CallerTree;
-  /** Unread responses that count against the reserve for large ones. */
+  /** Unread responses that count against the reserve for large responses. */
   reservedBytes = 0;
   /** Clock reading (ms) from which the client counts as a slow reader. */
   readBy = 0;
-  /** Clock reading (ms) from which the client counts as one that reads nothing. */
+  /** Clock reading (ms) from which the client counts as having stopped reading. */
   resumeBy = 0;
   isClosed = false;
-  /** Called when the connection has got its user. May evict it. */
+  /** Called when the connection has authenticated. The callback may evict the connection. */
   onUser: (() => void) | null = null;
   /** All unread responses, reserved or not. */
   #unreadBytes = 0;
@@ -320,7 +349,7 @@ export class ConnectionMemory {
     this.usage = budget.held.at(owner);
   }
 
-  /** All that is charged, except `reservedBytes`. */
+  /** All charges except `reservedBytes`. */
   get heldBytes(): number {
     return this.usage.amount;
   }
@@ -346,7 +375,7 @@ export class ConnectionMemory {
 
   /**
    * Called when a call of the connection has valid credentials. The connection belongs to its first
-   * user, also if a proxy sends the calls of others on it.
+   * user, even if a proxy sends the calls of other users over it.
    *
    * @param user empty while authentication is disabled
    */
@@ -363,8 +392,9 @@ export class ConnectionMemory {
   }
 
   /**
-   * Whether it may add something long-lived, such as a watch. A refusal is better than an eviction.
-   * But a small connection is never refused, nor a client with less than half of what another has.
+   * Whether the connection may add something long-lived, such as a watch. Refusing it is better
+   * than evicting the connection later. A small connection is never refused, and neither is a
+   * client that holds less than half as much as another client.
    */
   get mayGrow(): boolean {
     const { held, limitBytes, strangerBytes } = this.budget;
@@ -375,7 +405,10 @@ export class ConnectionMemory {
     );
   }
 
-  /** Whether a request that is charged may be executed. That leaves room for other clients. */
+  /**
+   * Whether a request that has been charged may be executed. The limit leaves room for other
+   * clients.
+   */
   get mayExecute(): boolean {
     return this.heldBytes <= MAX_CONNECTION_PART * this.budget.limitBytes;
   }
@@ -392,10 +425,10 @@ export class ConnectionMemory {
   }
 
   /**
-   * Calls `run` once `hasRoom` returns true, never synchronously. Tries that whenever a client has
-   * read something.
+   * Calls `run` once `hasRoom` returns true, never synchronously. Checks again whenever a client
+   * has read something.
    *
-   * @returns ends the wait
+   * @returns a function that ends the wait
    */
   whenRoom(hasRoom: () => boolean, run: () => void): () => void {
     const waiter: Waiter = { owner: this.owner, hasRoom, run };
@@ -404,10 +437,10 @@ export class ConnectionMemory {
   }
 
   /**
-   * Charges a response that the client has not read yet. That of a write cannot wait for room. If
-   * there is none, it counts like a request.
+   * Charges a response that the client has not read yet. The response to a write cannot wait for
+   * room. If the reserve has no room, it is charged like a request.
    *
-   * @param hadRoom `hasRoom` was true when the work on it began
+   * @param hadRoom `hasRoom` was true when the work on the response began
    */
   addUnread(bytes: number, hadRoom = false): void {
     const isReserved = bytes > SMALL_RESPONSE_BYTES && (hadRoom || this.budget.hasReserve);

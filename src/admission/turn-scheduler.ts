@@ -5,9 +5,12 @@ import { FairQueue } from './fair-queue.js';
 
 /** How long tasks run before the event loop continues with timers, disks and sockets. */
 export const TURN_MS = 10;
-/** How long the tasks of one owner run while those of others wait. */
+/** How long one owner's tasks run while other owners' tasks wait. */
 export const SLICE_MS = 2;
-/** Timing each read of one key would cost 3 % of their throughput. */
+/**
+ * Only one in this many single-key reads is timed, because timing each would cost 3 % of their
+ * throughput.
+ */
 export const GETS_PER_READING = 17;
 
 /** The classes of work, in the order in which they run. `gets` are reads of one key. */
@@ -34,7 +37,10 @@ class Lane {
   isRunning = false;
   #untimed = 0;
 
-  /** @param tasksPerReading one of so many tasks that run at once is timed, and counts for all */
+  /**
+   * @param tasksPerReading of the tasks that run immediately, one in this many is timed and stands
+   *   for all
+   */
   constructor(readonly tasksPerReading = 1) {}
 
   /** Whether the next task may run at once, without a reading of the clock. */
@@ -50,8 +56,8 @@ class Lane {
  * delays the others much. A turn has one deadline for all its tasks.
  *
  * A task runs at once while the turn has time left and no task of its class waits. Waiting tasks
- * run in the next turn. Their classes divide it equally, and each runs at least one task. Within a
- * class, owners take turns.
+ * run in the next turn. The waiting classes share that turn equally, and each class runs at least
+ * one task. Within a class, owners take turns.
  *
  * Invariant: tasks of one class never run inside each other. While a task waits, a turn is open, so
  * the next one is scheduled.
@@ -71,8 +77,9 @@ export class TurnScheduler implements Slice {
   #turnEnd: number | null = null;
   #sliceEnd: number | null = null;
   /**
-   * The time of tasks while no turn was open. One opens when this reaches a slice: finding the end
-   * of each turn would add a tenth to the CPU time of a single request.
+   * The time that tasks have used while no turn was open. A turn opens only when this reaches one
+   * slice, because detecting the end of every turn would add a tenth to the CPU time of a single
+   * request.
    */
   #spentMs = 0;
 
@@ -82,7 +89,10 @@ export class TurnScheduler implements Slice {
     return this.#sliceEnd !== null && this.clock.now() >= this.#sliceEnd;
   }
 
-  /** The time of a whole turn from now on, for a step that must progress also in full turns. */
+  /**
+   * A slice as long as a whole turn, starting now, for a step that must make progress even when
+   * turns are full.
+   */
   wholeTurn(): Slice {
     const { clock } = this;
     const end = clock.now() + TURN_MS;
@@ -93,7 +103,10 @@ export class TurnScheduler implements Slice {
     };
   }
 
-  /** Runs `task` now if it can. Inside another task, it shares the slice of that one. Hot. */
+  /**
+   * Runs `task` now if possible. Inside another task, it shares that task's slice. This is a hot
+   * path.
+   */
   run(workClass: WorkClass, owner: Owner, task: Task): void {
     const lane = this.#lanes[workClass];
     if (lane.skipsReading()) {
@@ -150,8 +163,8 @@ export class TurnScheduler implements Slice {
   };
 
   /**
-   * Ends early with a task that has work left. So one large read keeps turns short, and its steps
-   * are in different turns also on a simulated clock, which stands still meanwhile.
+   * Returns early when a task has work left. This keeps turns short during one large read, and puts
+   * its steps in different turns even on a simulated clock, which does not advance during a step.
    */
   #runLane(lane: Lane, now: number, end: number): void {
     for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {

@@ -5,7 +5,7 @@ import { type CallStatus, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
 import { EtcdError, RESTORING, Status } from '../rpc/status.js';
 
 /*
- * The status of each error, with etcd's code and exactly etcd's text: clients compare the text.
+ * The status for each error. It has etcd's code and exact text, because clients compare the text.
  * Clients conclude from INVALID_ARGUMENT, NOT_FOUND, FAILED_PRECONDITION, OUT_OF_RANGE,
  * PERMISSION_DENIED and UNAUTHENTICATED that a write was not executed, so a write with an unknown
  * outcome must never end with one of them.
@@ -51,7 +51,7 @@ const STATUSES: Readonly<
   KV_INVALID_AUTH_MANAGEMENT: etcd(Status.INVALID_ARGUMENT, 'invalid auth management'),
   KV_AUTH_NOT_ENABLED: { code: Status.FAILED_PRECONDITION, message: EtcdError.authNotEnabled },
   KV_AUTH_FAILED: { code: Status.INVALID_ARGUMENT, message: EtcdError.authFailed },
-  // etcd has no status of its own for it, and this is what it sends.
+  // etcd defines no status for this error. This is what it actually sends.
   KV_AUTH_NO_PASSWORD_USER: {
     code: Status.UNKNOWN,
     message: 'auth: authentication failed, password was given for no password user',
@@ -77,7 +77,7 @@ const STATUSES: Readonly<
   ),
   MEMBER_LEADER_CHANGED: etcd(Status.UNAVAILABLE, 'leader changed'),
   MEMBER_NO_LEADER: { code: Status.UNAVAILABLE, message: EtcdError.noLeader },
-  // etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends.
+  // etcd defines RESOURCE_EXHAUSTED for this error, but actually sends this status.
   MEMBER_TOO_MANY_REQUESTS: TOO_MANY_REQUESTS,
   MEMBER_REQUEST_TOO_LARGE: { code: Status.INVALID_ARGUMENT, message: EtcdError.requestTooLarge },
   MEMBER_STOPPED: etcd(Status.UNAVAILABLE, 'server stopped'),
@@ -109,7 +109,7 @@ const STATUSES: Readonly<
     message: EtcdError.learnerNotReady,
   },
   MEMBER_TOO_MANY_LEARNERS: etcd(Status.FAILED_PRECONDITION, 'too many learner members in cluster'),
-  // etcd defines FAILED_PRECONDITION for it, but this is what it sends.
+  // etcd defines FAILED_PRECONDITION for this error, but actually sends this status.
   MEMBER_NOT_ENOUGH_STARTED: { code: Status.UNKNOWN, message: EtcdError.notEnoughStarted },
   MEMBER_UNHEALTHY: { code: Status.UNAVAILABLE, message: EtcdError.unhealthyCluster },
 };
@@ -149,8 +149,8 @@ export class StatusError extends Error {
 }
 
 /**
- * The status with which a call ends whose handler failed with `thrown`. An unknown error is a bug,
- * and is logged.
+ * Returns the status for a call whose handler threw `thrown`. An unknown error is a bug, and is
+ * logged.
  */
 export function statusOf(thrown: Error, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;

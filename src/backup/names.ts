@@ -1,41 +1,51 @@
 /*
- * The names of backups say which one has the newest data, so a listing is enough to choose one. The
- * time in a name is for people (docs/decisions/0040).
+ * The names of backups show which one has the newest data, so a listing is enough to choose one.
+ * The time in a name is meant for human readers (docs/design/backups.md).
  */
 import { groupBy } from '../lib/group-by.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import type { EtcdBackup } from './format/reader.js';
 
-/** How many other timelines a name can have. A file name has at most 255 bytes. */
+/** The maximum number of other timelines in a name, because a file name has at most 255 bytes. */
 const MAX_NAMED_TIMELINES = 4;
 
-/** Takes the place of the member in the names that `snapshot save` gives. */
+/** Replaces the member name in the file names that `snapshot save` generates. */
 export const SAVED_BY_HAND = 'snapshot';
 
-/** What the name of a backup says, unless an operator has chosen another one. */
+/**
+ * The information in a standard backup name. A name that an operator has chosen does not contain
+ * it.
+ */
 export interface BackupName {
   /** The member that wrote it, or `SAVED_BY_HAND`. */
   readonly member: string;
-  /** Its start in milliseconds since 1970. The name has whole seconds. */
+  /** When the backup started, in milliseconds since 1970. The name contains only whole seconds. */
   readonly time: number;
   readonly clusterId: bigint;
-  /** The id of the cluster, if that has no timeline id. */
+  /** The timeline id, or the cluster id if the cluster has no timeline id. */
   readonly timelineId: bigint;
-  /** The timelines that it was written after, its parent first. 0.2.0 names none. */
+  /**
+   * The timelines that the backup's timeline follows, parent first. Names from release 0.2.0 list
+   * none.
+   */
   readonly after: readonly bigint[];
-  /** Of the last applied entry: users and leases change without a new revision. 0 from 0.2.0. */
+  /**
+   * The index of the last applied entry. It is needed because users and leases change without a new
+   * revision. It is 0 in names from release 0.2.0.
+   */
   readonly index: number;
   readonly revision: number;
 }
 
-/** Whether the name is that of a backup, scheduled or not. */
+/** Whether the name belongs to a backup, scheduled or not. */
 export function isBackupName(name: string): boolean {
   return /\.db(\.age)?$/.test(name);
 }
 
 /**
- * Such as `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`.
- * Between time and revision, 0.2.0 accepts only the letters from `a` to `f`, and `h`.
+ * Formats a name such as
+ * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between the
+ * time and the revision, release 0.2.0 accepts only the letters `a` to `f`, and `h`.
  */
 export function formatBackupName(name: BackupName): string {
   return [
@@ -49,14 +59,20 @@ export function formatBackupName(name: BackupName): string {
   ].join('-');
 }
 
-/** The name that `snapshot save` gives. A backup of etcd or 0.2.0 does not say its timeline. */
+/**
+ * The name that `snapshot save` generates. A backup from etcd or from release 0.2.0 does not record
+ * its timeline, so its name contains only the time.
+ */
 export function nameForBackup(time: number, backup: EtcdBackup): string {
   const origin = backup.origin();
   if (origin === undefined) return `${SAVED_BY_HAND}-${stampOf(time)}.db`;
   return formatBackupName({ ...origin, member: SAVED_BY_HAND, time, revision: backup.revision });
 }
 
-/** The name for the state that `snapshot restore` replaces. It is restored only by its name. */
+/**
+ * The name for the safety backup of the state that `snapshot restore` replaces. Such a backup is
+ * restored only if an operator names it explicitly.
+ */
 export function nameForSafetyBackup(time: number): string {
   return `before-restore-${stampOf(time)}.db`;
 }
@@ -98,7 +114,10 @@ export function fileNameOf(location: string): string {
   return location.split(/[/\\]/).at(-1) ?? '';
 }
 
-/** The backups with standard names, scheduled or saved by hand, and what the names say. */
+/**
+ * Returns the backups that have standard names, whether scheduled or saved manually, together with
+ * their parsed names.
+ */
 export function scheduledAmong<T extends { readonly name: string }>(files: readonly T[]) {
   return files.flatMap((file): (T & BackupName)[] => {
     const parsed = parseBackupName(file.name);
@@ -107,10 +126,10 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 }
 
 /**
- * The backups of one store that a restore must consider. A name that an operator has chosen does
- * not say how new the data are. Such a file drops out if the newest backup was stored after it.
- * Otherwise a restore waits for a choice. Safety backups never count, because they have the data
- * that an operator has discarded, possibly in another cluster.
+ * Returns the backups in one store that a restore must consider. A name that an operator has chosen
+ * does not show how new the data are. Such a file is ignored if the newest backup was stored after
+ * it. Otherwise the restore waits for an operator to choose. Safety backups are always ignored,
+ * because they contain data that an operator has discarded, possibly in another cluster.
  */
 export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(
   files: readonly T[],
@@ -124,7 +143,10 @@ export function candidatesAmong<T extends { readonly name: string; readonly modi
     );
 }
 
-/** Orders the backups of one timeline, the oldest data first. Only 0.2.0 needs the time. */
+/**
+ * Orders the backups of one timeline, oldest data first. The time is needed only for backups from
+ * release 0.2.0.
+ */
 function byData(a: BackupName, b: BackupName): number {
   return a.revision - b.revision || a.index - b.index || a.time - b.time;
 }
@@ -140,9 +162,9 @@ export function newestOfEach<T extends BackupName>(
 }
 
 /**
- * The newest backup of each timeline that no other one has followed. If there are several, only a
- * person knows which data count. Two timelines that were written after each other ran side by side,
- * so neither follows the other.
+ * Returns the newest backup of each timeline that no other timeline follows. If there are several,
+ * only an operator can decide which one to restore. Two timelines that each claim to follow the
+ * other ran side by side, so neither is treated as following the other.
  */
 export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   const links = backups.flatMap(({ timelineId, after }) => after.map((id) => [timelineId, id]));
@@ -152,15 +174,17 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   );
   const newest = newestOfEach(backups, ({ timelineId }) => timelineId);
   const last = newest.filter(({ timelineId }) => !followed.has(timelineId));
-  // Only names that were made by hand can form a circle.
+  // The timelines can form a cycle only if the names were edited manually.
   return last.length > 0 ? last : newest;
 }
 
 /**
- * What the next backup of a timeline names as `after`: its parent, the timelines that claim to
- * follow it although it goes on, and those of its past that nothing else in the store follows.
+ * Returns the timelines that the next backup of this timeline lists as `after`:
+ * - its parent,
+ * - the timelines that claim to follow it, although it is still running, and
+ * - the timelines in `past` that nothing else in the store follows.
  *
- * @param past the timelines that it was made from or has replaced, its parent first
+ * @param past the timelines that this one was created from or has replaced, parent first
  */
 export function timelinesBefore(
   timelineId: bigint,
@@ -176,10 +200,11 @@ export function timelinesBefore(
 }
 
 /**
- * The backups to remove after `written`. It stays with those before it, `count` in all. So does
- * each one with newer data, which the cluster has lost, and each one of another timeline.
+ * Returns the backups to remove after `written` was stored. `written` and the most recent backups
+ * before it are kept, `count` in total. Backups of other timelines are also kept, and so are
+ * backups with newer data, which the cluster has lost.
  *
- * @param count 0: all stay
+ * @param count 0 keeps all backups
  */
 export function obsoleteBackups<T extends BackupName>(
   earlier: readonly T[],

@@ -23,13 +23,13 @@ import { backupChunks } from './format/writer.js';
 
 export interface SavedDirectory {
   readonly revision: number;
-  /** Why the backup may lack writes that the member had stored. Null: it has all. */
+  /** Why the backup may lack writes that the member had stored, or null if it has all of them. */
   readonly loss: string | null;
 }
 
 /**
- * Writes a backup of a stopped member. Works on a copy beside `backup`, because LevelDB deletes
- * what it cannot read.
+ * Writes a backup of a stopped member. Works on a copy of the data next to `backup`, because
+ * LevelDB deletes what it cannot read.
  *
  * @param onProgress if it throws, nothing is saved
  * @throws ConfigError, LogElsewhereError, and DamageError for the key space
@@ -70,7 +70,7 @@ export async function saveDirectory(
       }),
     );
   } catch (thrown) {
-    // Errors name the files that the user knows.
+    // Errors should name the original files, which the user knows, and not the temporary copy.
     if (thrown instanceof Error) thrown.message = thrown.message.replaceAll(copy.path, dataDir);
     throw thrown;
   } finally {
@@ -79,7 +79,10 @@ export async function saveDirectory(
   }
 }
 
-/** Linux often mounts a damaged file system read-only. No member can run there. */
+/**
+ * Linux often mounts a damaged file system read-only. No member can run there, so no lock is
+ * needed.
+ */
 async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>> {
   const failure = await access(dataDir, constants.W_OK).catch((thrown: unknown) => thrown);
   if (errorCode(failure) === 'EROFS') return () => Promise.resolve();
@@ -110,7 +113,8 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
     const isLost =
       thrown instanceof DamageError || ['ENOENT', 'EIO'].includes(errorCode(thrown) ?? '');
     if (!isLost) throw thrown;
-    // The name of the other database begins with this one.
+    // This covers both Raft databases, because the name of the second begins with the name of the
+    // first.
     return asError(thrown).message.replaceAll(
       copy.locationOf(FIRST_RAFT_DATABASE),
       original.locationOf(FIRST_RAFT_DATABASE),
@@ -119,11 +123,11 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
 }
 
 /**
- * Takes a backup of a member that does not run: its key space, and the entries after it that are
- * readable. So it needs no intact log.
+ * Takes a backup of a stopped member from its key space and the readable log entries that follow
+ * it. The log does not have to be intact.
  *
- * @param disk a copy of the data directory, which this changes
- * @param log or why it cannot be read
+ * @param disk a copy of the data directory, which this function changes
+ * @param log the log, or the reason why it cannot be read
  * @throws DamageError, DamagedStoreError when the key space is damaged
  */
 async function backUpStopped(

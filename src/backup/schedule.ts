@@ -19,12 +19,18 @@ import {
 } from './names.js';
 import { type BackupStore, type StoredFile, UnverifiedBackupError } from './stores/store.js';
 
-/** The store is listed, and a failed backup is retried, after this time or a shorter interval. */
+/**
+ * The store is listed again, and a failed backup is retried, after this time or after the backup
+ * interval, whichever is shorter.
+ */
 const CHECK_MS = 60_000;
 const PUBLICATION_POLL_MS = 100;
-/** How soon a pause ends when the state of the member has changed. */
+/** How often a pause checks whether the member's state has changed, which ends the pause. */
 const STATE_POLL_MS = 1_000;
-/** A member waits for a part of the interval, within these limits, for one whose turn it is. */
+/**
+ * The grace period during which a member waits for the member whose turn it is. It is this fraction
+ * of the interval, within the limits below.
+ */
 const GRACE_PART = 0.2;
 const MIN_GRACE_MS = 5_000;
 const MAX_GRACE_MS = 600_000;
@@ -33,10 +39,13 @@ const NO_LEADER = 'no leader has confirmed that this member is up to date; see `
 
 type ScheduledBackup = BackupName & Pick<StoredFile, 'name' | 'sizeBytes'>;
 
-/** A backup of the timeline of this member, with the reading of its clock (ms) at the start. */
+/**
+ * A backup of this member's timeline, with the time on this member's clock (ms) at which the backup
+ * started.
+ */
 type TimedBackup = ScheduledBackup & { readonly begunAt: number };
 
-/** src/metrics/metrics.ts gives these values their names. */
+/** src/metrics/metrics.ts exports these values as metrics. */
 export interface BackupCounts {
   completed: number;
   failed: number;
@@ -54,7 +63,7 @@ export interface BackupPorts {
   readonly openStore: (signal: AbortSignal) => Promise<BackupStore>;
 }
 
-/** What the schedule uses of a member. */
+/** The part of a member that the schedule uses. */
 export interface BackupMember {
   readonly clusterId: bigint;
   readonly timelineId: bigint;
@@ -70,35 +79,43 @@ export interface BackupMember {
 }
 
 /**
- * Writes backups on a schedule. The members agree through the store alone: the one that has written
- * the latest backup writes the next. If it is late, the leader steps in, and after that any member.
- * So a store gets one backup in each interval, however many members share it, and restarts and
- * elections do not change the schedule. If two members do write at once, both backups are valid.
+ * Writes backups on a schedule. The members coordinate only through the store. The member that
+ * wrote the latest backup writes the next one. If that member is late, the leader takes over, and
+ * after that any member. A store therefore gets one backup per interval, however many members share
+ * it, and restarts and elections do not change the schedule. If two members do write at the same
+ * time, both backups are valid.
  *
- * Each member measures the interval with its own steady clock, from when a backup has appeared.
+ * Each member measures the interval with its own monotonic clock, from the time at which a backup
+ * appeared.
  */
 export class ScheduledBackups {
   readonly counts: BackupCounts = { completed: 0, failed: 0, latestTime: null, latestBytes: 0 };
   readonly #stopping = new AbortController();
   readonly #graceMs: number;
-  /** Clock reading (ms) of the start, or of when the timeline was last left without a backup. */
+  /**
+   * The clock time (ms) at which the schedule started, or at which the timeline was last found to
+   * have lost its backups.
+   */
   #startedAt: number;
   #running: Promise<number> | null = null;
-  /** The latest backup of this process. */
+  /** The latest backup that this process has written. */
   #written: TimedBackup | null = null;
-  /** Authentication was off when it began. */
+  /** Whether authentication was disabled when `#written` began. */
   #isWrittenWithoutAuth = false;
   /** The uploads since `#written` that could not be read back. The store may still list them. */
   readonly #unverified = new Set<string>();
-  /** Clock reading (ms). Each of those doubles the pause: a bucket may keep all of them. */
+  /**
+   * No backup is written before this clock time (ms). The backoff doubles with each upload that
+   * could not be verified, because the bucket may keep every attempt.
+   */
   #pausedUntil = -Infinity;
   /** When the store was last listed, and when each backup in it had begun. */
   #listed = { at: -Infinity, begunAt: new Map<string, number>() };
   #latest: TimedBackup | undefined;
-  /** What a restore would take instead of `#latest`, or would have to choose from. */
+  /** The backups that a restore would use instead of `#latest`, or would have to choose between. */
   #rivals: readonly string[] = [];
   #error: { readonly text: string; readonly at: number } | null = null;
-  /** No backup has succeeded since `#error`. */
+  /** Whether no backup has succeeded since `#error`. */
   #isFailing = false;
 
   constructor(
@@ -121,14 +138,14 @@ export class ScheduledBackups {
     await this.#running;
   }
 
-  /** @param restoreFrom the option of this member */
+  /** @param restoreFrom this member's `--restore-from` */
   status(restoreFrom: string | null): Omit<BackupStatus, 'isEncrypted'> {
     const now = this.ports.clock.now();
     const secondsSince = (at: number) => Math.floor((now - at) / 1000);
     const latest = this.#latest?.timelineId === this.#timelineId ? this.#latest : undefined;
     const ageMs = now - (this.#latest?.begunAt ?? this.#startedAt);
     const maxAgeMs = 2 * (this.plan.intervalMs + 2 * this.#graceMs);
-    // A cluster that was stopped for long gets a moment for its first backup.
+    // A cluster that was stopped for a long time gets a short grace period for its first backup.
     const isOverdue = ageMs > maxAgeMs && now - this.#startedAt > Math.min(CHECK_MS, maxAgeMs);
     return {
       ageSeconds: latest ? secondsSince(latest.begunAt) : -1,
@@ -154,12 +171,15 @@ export class ScheduledBackups {
     }
   }
 
-  /** What can make a backup due before its time. */
+  /** The member state whose change can make a backup due early. */
   #state(): string {
     return [this.#timelineId, this.member.isLeader, this.member.auth.view.isEnabled].join();
   }
 
-  /** Ends early at a stop, and when the member no longer has this state. */
+  /**
+   * Waits for `waitMs`. Ends early if the schedule stops or the member's state differs from
+   * `state`.
+   */
   async #pause(waitMs: number, state: string): Promise<void> {
     const { clock } = this.ports;
     const { signal } = this.#stopping;
@@ -173,7 +193,8 @@ export class ScheduledBackups {
   async #backUpIfDue(): Promise<number> {
     const { clock, logger, openStore } = this.ports;
     try {
-      // Before its publication, a member may not know its timeline, which is part of the names.
+      // Until a member has published itself, it may not know its timeline, which is part of every
+      // backup name.
       while (!this.member.isPublished) {
         await this.#requireCurrentData();
         await clock.sleep(PUBLICATION_POLL_MS);
@@ -191,7 +212,8 @@ export class ScheduledBackups {
       const err = asError(thrown);
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
-      // The status shows a missing leader anyway, and must not blame the backups when it is back.
+      // A missing leader does not mark the backups as failing. The status reports it separately,
+      // and must not blame the backups once there is a leader again.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
@@ -203,12 +225,12 @@ export class ScheduledBackups {
     const files = ((await store.list()) ?? []).filter(({ name }) => !this.#unverified.has(name));
     const stored = scheduledAmong(files);
     const at = this.ports.clock.now();
-    // A backup that was saved by hand may have old data, so it does not replace a scheduled one.
+    // A backup that was saved manually may have old data, so it does not replace a scheduled one.
     const timed = stored
       .filter((backup) => this.#isRestorable(backup, store) && backup.member !== SAVED_BY_HAND)
       .map((backup) => ({ ...backup, begunAt: this.#startOf(backup, at) }));
     this.#listed = { at, begunAt: new Map(timed.map(({ name, begunAt }) => [name, begunAt])) };
-    // Not every store lists a new file at once.
+    // `#written` is included because some stores do not list a new file immediately.
     const [latest] = [...timed, ...(this.#written ? [this.#written] : [])]
       .filter(({ begunAt, timelineId }) => begunAt > -Infinity && timelineId === this.#timelineId)
       .sort((a, b) => b.begunAt - a.begunAt || (a.member < b.member ? 1 : -1));
@@ -219,8 +241,9 @@ export class ScheduledBackups {
   }
 
   /**
-   * A new backup has appeared since the last listing. The time in its name only says when within
-   * that period. At the first listing, one from the future counts as infinitely old.
+   * Estimates when a backup began, on this member's clock. A new backup must have appeared since
+   * the last listing, so the time in its name only places it within that period. At the first
+   * listing, a backup whose time is in the future counts as infinitely old.
    */
   #startOf({ name, time }: ScheduledBackup, now: number): number {
     if (name === this.#written?.name) return this.#written.begunAt;
@@ -229,7 +252,10 @@ export class ScheduledBackups {
     return this.#listed.begunAt.get(name) ?? Math.max(claimed, this.#listed.at);
   }
 
-  /** Whether it has this timeline. With a key, a restore also requires it to be encrypted. */
+  /**
+   * Whether the backup belongs to this member's timeline. If a key is configured, a restore also
+   * requires the backup to be encrypted.
+   */
   #isRestorable({ timelineId, name }: ScheduledBackup, store: BackupStore): boolean {
     return timelineId === this.#timelineId && name.endsWith(store.suffix);
   }
@@ -255,7 +281,8 @@ export class ScheduledBackups {
     const latest = this.#latest;
     const followerMs = this.member.isLeader ? 0 : this.#graceMs;
     if (latest === undefined) return this.#startedAt + followerMs;
-    // A new cluster writes its first backup before it has users. It must not return from that one.
+    // A new cluster writes its first backup before it has users. Another backup is due as soon as
+    // authentication is enabled, so that the cluster is not restored without it.
     if (this.#isWrittenWithoutAuth && this.member.auth.view.isEnabled) return latest.begunAt;
     const lateMs = latest.member === this.name ? 0 : this.#graceMs + followerMs;
     return latest.begunAt + this.plan.intervalMs + lateMs;
@@ -263,7 +290,8 @@ export class ScheduledBackups {
 
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    // As for a backup that another member begins at this moment, so that both see the same order.
+    // Uses the time of the listing, as for a backup that another member begins at this moment, so
+    // that both members see the same order.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();
@@ -314,11 +342,11 @@ export class ScheduledBackups {
 
   /**
    * A member without a leader may have old data or none, and its backups would replace good ones.
-   * So would those of a member whose data differ from the others'.
+   * The same applies to a member whose data differ from the other members' data.
    */
   async #requireCurrentData(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      // A stop does not wait for the timeout of the read.
+      // Stopping does not wait for the read to time out.
       const forget = onAbort(this.#stopping.signal, () =>
         reject(new Error('the member is stopping')),
       );

@@ -6,7 +6,10 @@ import { asError } from '../lib/errors.js';
 
 /** How long a store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
-/** The smallest content that passes for a backup: its hash follows a multiple of this. */
+/**
+ * The smallest content that is accepted as a backup. In a backup, the hash follows a multiple of
+ * this many bytes.
+ */
 const PROBE_BYTES = 512;
 
 interface Outcome {

@@ -12,7 +12,7 @@ import { interruption } from './processes.js';
 
 export const keyFile = value('path to the key of encrypted backups, as age-keygen writes it');
 
-/** For commands that read a backup. Beside a member, they find its key. */
+/** For commands that read a backup. When run in a member's environment, they use its key. */
 export const keyFileOrVariable = parsed(
   (text) => text || (process.env['RAFTKV_BACKUP_KEY_FILE'] ?? ''),
   `${keyFile.describe}; default: RAFTKV_BACKUP_KEY_FILE`,
@@ -28,7 +28,10 @@ export async function openLocation(location: string, keyPath: string, signal: Ab
   return { store: await openBackupStore(folder, keyPath || null, signal), name };
 }
 
-/** Scheduled backups and other files. `isNewest`: a restore would take it, or ask a person. */
+/**
+ * Lists scheduled backups and other backup files. `isNewest` marks the backup that a restore would
+ * use, or the candidates among which an operator would have to choose.
+ */
 export async function backupsOf(store: BackupStore) {
   const { candidatesAmong, isBackupName, parseBackupName } = await import('../backup/names.js');
   const { newestAmong } = await import('../backup/restore/offers.js');
@@ -47,7 +50,10 @@ async function filesOf(store: BackupStore): Promise<StoredFile[]> {
   return files;
 }
 
-/** The file of this name. Without one, the backup that a new cluster would try first. */
+/**
+ * Finds the file with this name or, if `name` is null, the backup that a new cluster would try
+ * first.
+ */
 export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
   const location = store.locationOf(name ?? '');
   if (name === null) {
@@ -59,7 +65,7 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
         `name a file of \`raftkv snapshot list ${location}\``,
     );
   }
-  // A folder does not need the size, and may permit no listing.
+  // For a local folder the size is not needed, and we may lack permission to list it.
   if (!parseS3Url(location)) return { name, sizeBytes: 0, isNamed: true };
   const found = (await filesOf(store)).find((file) => file.name === name);
   if (found) return { ...found, isNamed: true };
@@ -68,7 +74,7 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
 
 /**
  * Runs `use` with the path of a backup, or of a copy if it is encrypted or in a bucket.
- * @param handlesSignals whether `use` ends by itself at a signal. Otherwise the program exits
+ * @param handlesSignals whether `use` stops by itself on a signal. Otherwise the program exits
  */
 export async function withLocalFile<T>(
   store: BackupStore,

@@ -24,7 +24,7 @@ import { askWhyWaiting, lacksGrpc, WaitingError } from './waiting.js';
 export interface MemberView extends DescribedMember {
   /** Its first client URL. Empty when it has not started yet, or serves no clients. */
   readonly endpoint: string;
-  /** Whether it answers its peers, or at least this command. */
+  /** Whether the member responds to its peers, or at least to this command. */
   readonly isRunning: boolean;
   /** Why it has no status. */
   readonly error: string;
@@ -42,7 +42,7 @@ export interface ClusterReport extends Description {
 
 /**
  * Asks one of the endpoints about all members, because their client URLs may be unreachable from
- * here. The members that do not answer it are asked directly, to find out why.
+ * here. The members that do not respond to that endpoint are asked directly, to find out why.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */
@@ -79,7 +79,9 @@ async function describeCluster(client: RemoteClient, globals: Globals): Promise<
   return { ...response, clusterId, verdict: verdict as Verdict };
 }
 
-/** For etcd, and for a member that waits longer for a peer than this command waits for it. */
+/**
+ * The fallback for etcd, and for a member whose peer timeout is longer than this command's timeout.
+ */
 async function askEachMember(client: RemoteClient, globals: Globals): Promise<MembersResponse> {
   const listed = await client.call(ClusterService.MemberList, {}, { requireLeader: false });
   const urls = listed.members.flatMap(({ clientURLs }) => clientURLs);
@@ -124,7 +126,7 @@ function isOfCluster(
   return !(answer instanceof Error) && answer.header.clusterId === clusterId;
 }
 
-/** An answer counts for the member whose ID it has, at whichever endpoint it was given. */
+/** Matches an answer to a member by its ID, regardless of which endpoint it came from. */
 function findAnswer(answers: Answers, clusterId: bigint, id: bigint) {
   return [...answers.values()]
     .filter((answer) => isOfCluster(answer, clusterId))
@@ -143,7 +145,10 @@ function viewMember(member: DescribedMember, clusterId: bigint, answers: Answers
   return { ...member, endpoint, isRunning, error };
 }
 
-/** The reasons of the endpoints that wait to join a cluster. Null if none does. */
+/**
+ * Returns a failure that says why endpoints are waiting to join a cluster, or null if none is
+ * waiting.
+ */
 async function waitingFailure(globals: Globals): Promise<Failure | null> {
   const lines = [...(await askEndpoints(globals, globals.endpoints))].flatMap(([url, answer]) =>
     answer instanceof WaitingError ? `${url} is ${answer.message}` : [],
@@ -152,8 +157,9 @@ async function waitingFailure(globals: Globals): Promise<Failure | null> {
 }
 
 /**
- * A login needs a cluster that commits. MissingVoters needs no login, so the error can name the
- * voters. Null if the call has failed for another reason.
+ * Explains a failed login. A login needs a cluster that can commit, but MissingVoters needs no
+ * login, so the error can still name the missing voters. Returns null if the call failed for
+ * another reason.
  */
 async function loginFailure(globals: Globals, thrown: unknown): Promise<Failure | null> {
   const isLeaderless = hasReason(thrown, 'NO_LEADER');
@@ -177,7 +183,7 @@ async function loginFailure(globals: Globals, thrown: unknown): Promise<Failure 
   );
 }
 
-/** Names nobody if the call fails, as it does at etcd. */
+/** Returns no names if the call fails, as it does on etcd. */
 export function missingVoters(client: RemoteClient): Promise<MissingVotersResponse> {
   return client.call(ClusterStatusService.MissingVoters, {}).catch((thrown: unknown) => {
     if (thrown instanceof ClientError) return { names: [], hasLeader: false };

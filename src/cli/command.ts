@@ -4,7 +4,8 @@ import { type Flags, readFlags, type Values } from './flags.js';
 import type { CommandLine } from './parse.js';
 
 /**
- * What a command declares. Parsing, help, completion and docs/reference/commands.md follow from it.
+ * What a command declares. Parsing, help, completion and docs/reference/commands.md are derived
+ * from it.
  */
 export interface Declaration<Declared extends Flags> {
   /** Name and arguments: `get <key> [range_end]`. A last `...` stands for any number. */
@@ -16,7 +17,7 @@ export interface Declaration<Declared extends Flags> {
   readonly examples: readonly string[];
   /** The command supports -w table. */
   readonly hasTable?: true;
-  /** Arguments after this number belong to another program, with its own flags. */
+  /** Any arguments beyond this many belong to another program, which has its own flags. */
   readonly maxOwnArgs?: number;
   /** The command also accepts the flags of `raftkv server`. */
   readonly hasServerFlags?: true;
@@ -72,7 +73,7 @@ export interface Globals {
   readonly auth?: Login | Token | undefined;
 }
 
-/** `lease revoke` */
+/** Returns the name of a command without its arguments, such as `lease revoke`. */
 export function nameOf({ usage }: Command): string {
   return usage.replace(/ [<[].*/, '');
 }

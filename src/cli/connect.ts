@@ -32,7 +32,7 @@ export async function withClient<T>(
 
 async function createClient(globals: Globals): Promise<ClusterClient> {
   const { endpoints, embeddedDir, tls, auth, dialTimeoutMs, commandTimeoutMs } = globals;
-  // A command can also ask the client URLs of other members.
+  // An embedded command may also call the client URLs of other members, so check the endpoints.
   if (embeddedDir !== null && endpoints.includes(embeddedDir)) {
     const { localClient } = await import('../embed/local-client.js');
     return localClient(embeddedDir, { dialTimeoutMs, commandTimeoutMs });
@@ -46,7 +46,7 @@ async function createClient(globals: Globals): Promise<ClusterClient> {
   return new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
 }
 
-/** Runs `work` with a client for each endpoint. */
+/** Runs `work` with a client that uses only this endpoint. */
 export function withEndpoint<T>(
   globals: Globals,
   endpoint: string,
@@ -56,7 +56,8 @@ export function withEndpoint<T>(
 }
 
 /**
- * Runs a long-running command. It survives failures of members, but needs a member at the start.
+ * Runs a long-running command. It survives failures of members, but needs a reachable member when
+ * it starts.
  */
 export function withLongRunningClient<T>(
   globals: Globals,
@@ -113,13 +114,13 @@ interface RequestCommand<
     call: Invocation<Declared>,
     client: ClusterClient,
   ): Input<Request> | Promise<Input<Request>>;
-  /** What -w simple and -w table print. A text gets a line feed. */
+  /** The output for -w simple and -w table. A line feed is appended if it is a string. */
   simple(
     response: Answer<Response>,
     call: Invocation<Declared>,
     client: ClusterClient,
   ): string | Output | Promise<Output>;
-  /** What -w json prints, unless it is the message. */
+  /** The output for -w json. By default, the response message is printed. */
   json?(response: Answer<Response>): unknown;
 }
 

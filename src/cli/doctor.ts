@@ -38,7 +38,9 @@ import { WaitingError } from './waiting.js';
 /** The result of a check. */
 export interface Finding {
   readonly check: string;
-  /** error: the member cannot start, or the cluster does not work correctly. */
+  /**
+   * The level `error` means that the member cannot start or the cluster does not work correctly.
+   */
   readonly level: 'ok' | 'warning' | 'error';
   readonly found: string;
   /** How to fix it. */
@@ -52,7 +54,7 @@ const ok = finding('ok');
 const warning = finding('warning');
 const error = finding('error');
 
-/** Runs a check. What it throws is an error. */
+/** Runs a check, and turns anything that it throws into an error finding. */
 async function attempt(
   check: string,
   advice: string,
@@ -66,7 +68,8 @@ async function attempt(
 }
 
 /**
- * Checks this machine and the cluster, and with options of `raftkv server` also its installation.
+ * Checks this machine and the cluster. If options of `raftkv server` are given, it also checks that
+ * member's installation.
  */
 export async function examine(call: Invocation): Promise<readonly Finding[]> {
   const { globals } = call;
@@ -97,8 +100,9 @@ async function checkMember({ config, memberId }: Found, globals: Globals): Promi
   const endpoint = ownEndpoint(config);
   const own = { ...globals, tls: globals.tls ?? ownClientTls(config, endpoint) };
   const answer = (await askEndpoints(own, [endpoint])).get(endpoint);
-  // A member that runs uses its ports itself. While authentication is enabled, it may reject the
-  // call, and without a leader the login.
+  // A running member occupies its own ports, so they are checked only if it is stopped. With
+  // authentication enabled, a running member may reject the call, or reject the login if it has no
+  // leader.
   const isRunning =
     answer instanceof Error
       ? isRejection(answer) || hasReason(answer, 'NO_LEADER') || answer instanceof WaitingError
@@ -213,7 +217,7 @@ function checkDirectory(directory: string, quotaBytes: number | null): Promise<r
   );
 }
 
-/** A warning only: the file or folder has to exist for one of the members. */
+/** This is only a warning, because the file or folder needs to exist on just one member. */
 function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   if (restoreFrom === null || parseS3Url(restoreFrom) !== null) return [];
   if (restoreFrom === NO_RESTORE || fs.existsSync(restoreFrom)) return [];
@@ -351,7 +355,7 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
   );
   const absent = views.filter(({ id, endpoint }) => {
     const answer = answers.get(endpoint);
-    // A member that wants a user has answered nevertheless.
+    // A member that demands a login has still responded.
     return answer instanceof Error ? !isRejection(answer) : answer?.header.memberId !== id;
   });
   if (absent.length === 0) return [];
@@ -362,7 +366,10 @@ async function checkClientUrls(views: readonly MemberView[], globals: Globals): 
   return [warning('client URLs', `from here, ${notAnswering(names)} at ${urls}`, advice)];
 }
 
-/** The findings of the cluster, and why the members that have no status do not answer here. */
+/**
+ * Returns the cluster's findings. For a member without a status, it adds why this command got no
+ * response from it.
+ */
 function showVerdict({ verdict, members }: ClusterReport): Finding[] {
   return [verdict.summary, ...verdict.findings].map((one) => {
     const { severity, subject, memberIds, message, remedy } = one;

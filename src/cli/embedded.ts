@@ -1,4 +1,4 @@
-/* The flags that select a member which an application on this machine runs. */
+/* The flags that select an embedded member, which runs inside an application on this machine. */
 import { type Command, nameOf } from './command.js';
 import { badArguments } from './failure.js';
 import { type Flags, readFlags, toggle, value } from './flags.js';
@@ -13,7 +13,7 @@ export const embeddedFlags = {
   ),
 } satisfies Flags;
 
-/** These would select another member, or suggest that the permissions of a user apply. */
+/** These flags would select another member, or wrongly suggest that a user's permissions apply. */
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
 /** Other commands with a --data-dir of their own, such as `dev`, do not call a member. */
 const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
@@ -23,7 +23,7 @@ const localMembers = () => import('../embed/local-client.js');
 interface Selection {
   /** The data directory of the embedded member. Null: the command uses --endpoints. */
   readonly embeddedDir: string | null;
-  /** Without --data-dir, if that flag has selected the member. */
+  /** The command line, without --data-dir if that flag selected the member. */
   readonly line: CommandLine;
 }
 

@@ -9,8 +9,8 @@ import { devNull } from 'node:os';
 const EXIT_TIMEOUT_MS = 5_000;
 
 /**
- * An exit handler of koffi syncs standard output and error, and deadlocks if that fails. So those
- * that are files are replaced with the null device first.
+ * An exit handler of koffi syncs standard output and error, and deadlocks if that fails. To avoid
+ * that, this function replaces them with the null device first, if they are files.
  */
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
@@ -29,8 +29,8 @@ export function releaseOutputFilesAtExit(): void {
 }
 
 /**
- * Starts a process that kills this one unless it exits soon. Node.js waits for its thread pool when
- * it exits, where a write may hang, and it runs no timers meanwhile. The log may block too.
+ * Starts a process that kills this one unless it exits soon. On exit, Node.js waits for its thread
+ * pool, where a write may hang, and it runs no timers in the meantime. Logging may block too.
  */
 export function startExitWatchdog(): void {
   // `cat` ends when this process does. A shell is used because the watchdog inherits the open files

@@ -46,20 +46,23 @@ export function badArguments(message: string): Failure {
 /** etcdctl treats an authentication error as a connection error. */
 const LOGIN_FAILURE = /: authentication failed, /;
 
-/** What to do after an error of the server. */
+/** Advice to append to particular server errors. */
 const ADVICE: ReadonlyMap<string, string> = new Map([
   [EtcdError.userEmpty, '; authentication is enabled: use --user'],
   ['etcdserver: root user does not exist', '; create it with `raftkv user add root`'],
 ]);
 
-/** How the client that has failed was configured. */
+/** The configuration of the client whose call failed. */
 interface ClientGlobals {
   readonly endpoints: readonly string[];
   readonly embeddedDir: string | null;
   readonly auth?: object | undefined;
 }
 
-/** What to tell the user of an error. Null: the error is a bug, and needs its stack trace. */
+/**
+ * Converts an error to a message for the user. Returns null if the error is a bug and needs its
+ * stack trace.
+ */
 export function explain(thrown: unknown, globals?: ClientGlobals): Failure | null {
   if (thrown instanceof Failure) return thrown;
   if (thrown instanceof TlsFileError) return badArguments(thrown.message);

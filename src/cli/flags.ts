@@ -8,21 +8,22 @@ export interface Flag<Value = unknown> {
   /** A boolean needs no value on the command line. */
   readonly type: 'boolean' | 'string';
   readonly describe: string;
-  /** As a user would write it. */
+  /** The default value, as a user would write it. */
   readonly default?: string | boolean;
   /** The letter of the short form. */
   readonly alias?: string;
   /** For help and completion. `read` checks the value. */
   readonly choices?: readonly string[];
   /**
-   * Converts the text of the flag, or else its default, or else an empty text.
+   * Converts the flag's text to its value. If the flag is not given, it receives the default, or
+   * else an empty string.
    * @param name such as `--rev`
    * @throws Failure
    */
   readonly read: (text: string, name: string) => Value;
 }
 
-/** Declarations by the name of each flag, without the dashes at its beginning. */
+/** Flag declarations, keyed by the flag's name without the leading dashes. */
 export type Flags = Readonly<Record<string, Flag>>;
 
 /** What a command receives for the flags that it has declared. */

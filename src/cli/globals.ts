@@ -38,7 +38,7 @@ export const globalFlags = {
   },
 } satisfies Flags;
 
-/** Also with the global flags of etcdctl that have no effect. */
+/** All accepted global flags, including etcdctl's global flags that have no effect here. */
 export const acceptedFlags: Flags = {
   ...globalFlags,
   ...embeddedFlags,
@@ -52,7 +52,7 @@ export const acceptedFlags: Flags = {
 type GlobalValues = Values<typeof globalFlags>;
 
 /**
- * Reads each global flag from the command line, else from the environment, else its default.
+ * Reads each global flag from the command line, the environment or its default, in that order.
  * @param isForServer --discovery-srv and its variable belong to `raftkv server`
  * @param embeddedDir replaces the endpoints, the certificates and the user
  * @throws Failure
@@ -95,7 +95,7 @@ function readVariables(): Map<string, string> {
   return texts;
 }
 
-/** Adds the flags for which --cert-dir stands, so that they override those of the environment. */
+/** Expands --cert-dir into the flags that it stands for, so that they override the environment. */
 function withFiles(texts: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   const folder = texts.get('cert-dir') ?? '';
   if (folder === '') return texts;

@@ -1,5 +1,5 @@
 /*
- * The HEALTHCHECK of the container image: requests /livez, or the path in its argument, from the
+ * The HEALTHCHECK of the container image. It requests /livez, or the path in its argument, from the
  * member in this container. Exits with 0 or 1. It finds the URL in the RAFTKV_* environment
  * variables, and prefers one without TLS.
  */

@@ -31,7 +31,7 @@ async function helpText(argv: readonly string[]): Promise<string> {
   const parts = ['raftkv <command> [flags]'];
   const tasks = group.length > 0 ? { Commands: group } : commandsByTask;
   for (const [task, members] of Object.entries(tasks)) {
-    // yargs has only one list of commands, so each task gets a screen of its own.
+    // yargs supports only one list of commands, so each task is rendered as a separate help screen.
     const list = newScreen();
     for (const one of members) list.command(nameOf(one), summaryOf(one));
     parts.push((await list.getHelp()).replace(/^.*?(?=:\n)/s, task));
@@ -138,7 +138,7 @@ function declareServerFlags(members: Record<string, Option<unknown>>): Record<st
   return Object.fromEntries(declared);
 }
 
-/** yargs would complete short flags with two dashes. */
+/** Omits the aliases, because yargs would complete short flags with two dashes. */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
   const all: Record<string, Options> = {
     ...globalFlags,

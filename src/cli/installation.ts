@@ -28,11 +28,11 @@ export async function readConfig({
   return { ...gathered, ...resolveOptions(gathered, false) };
 }
 
-/** The URL at which a client on its own machine reaches the member. Empty if it has none. */
+/** The URL at which a client on the same machine reaches the member. Empty if there is none. */
 export function ownEndpoint(config: ServerConfig): string {
   const [at] = config.advertiseClientUrls;
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
-  // A replica completes its client URL with the host of its peer URL, or with its address.
+  // A replica replaces the wildcard in its client URL with its peer URL's host or its own address.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
   return withHost(at, named?.host || 'localhost').url;
 }
@@ -47,7 +47,7 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
   if (isAuto) return { insecureSkipVerify: true };
   const read = (file: NamedFile | null): string => (file ? readFileSync(file.path, 'utf8') : '');
   try {
-    // No option names the authority of the server certificate, so it is trusted itself.
+    // No option names the CA of the server certificate, so we trust the certificate itself.
     const trusted = [cert, ca, config.peerTls.ca].map(read).join('\n');
     return { ca: trusted, cert: read(clientCert), key: read(clientKey) };
   } catch {

@@ -35,9 +35,9 @@ export function openLogger(config: LoggingConfig): Logger {
   );
 }
 
-/** Writes synchronously: the last messages before a crash are the most important ones. */
+/** Writes synchronously, because the last messages before a crash are the most important ones. */
 function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
-  // etcd writes to the journal itself. systemd collects stderr.
+  // etcd writes to the journal directly. We write to stderr, which systemd collects.
   if (['default', 'stderr', 'systemd/journal'].includes(name)) return standardStream(2);
   if (name === 'stdout') return standardStream(1);
   try {
@@ -51,7 +51,7 @@ function openOutput(name: string, rotation: LogRotation | null): DestinationStre
 
 /**
  * Drops lines that cannot be written, for example after the terminal was closed. A destination that
- * has failed is replaced, because it would keep all of them in memory.
+ * has failed is replaced, because it would keep all unwritten lines in memory.
  */
 function standardStream(descriptor: 1 | 2): DestinationStream {
   const open = (): DestinationStream =>
@@ -65,8 +65,8 @@ const DAY_MS = 86_400_000;
 const STAMP = /\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}/;
 
 /**
- * A log file. When it is full, it gets the name that lumberjack gives it in etcd:
- * `a-2026-11-28T14-30-00.123.log`.
+ * A log file. When it is full, it is renamed in the same way as by etcd's lumberjack library, for
+ * example to `a-2026-11-28T14-30-00.123.log`.
  */
 export class LogFile {
   #file: number;
@@ -85,8 +85,8 @@ export class LogFile {
   }
 
   /**
-   * A line that cannot be written goes to stderr: a member continues when the disk of its log is
-   * full.
+   * A line that cannot be written goes to stderr, so that the member keeps running when its log
+   * disk is full.
    */
   write(line: string): void {
     try {

@@ -23,7 +23,7 @@ function report(thrown: unknown, globals?: Globals): number {
 
 async function run(argv: readonly string[]): Promise<number> {
   if (argv[0] === '--version') return run(['version', ...argv.slice(1)]);
-  // Node.js replaces invalid UTF-8 in arguments by U+FFFD, which would be another key.
+  // Node.js replaces invalid UTF-8 in arguments with U+FFFD, which would silently change the key.
   const lost = argv.find((word) => word.includes('\uFFFD'));
   if (lost !== undefined) {
     throw badArguments(`${JSON.stringify(lost)} is not valid UTF-8; use etcdctl for a binary key`);

@@ -8,10 +8,11 @@ import { idOf, isId } from './values.js';
 type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
 
 /**
- * The ID for a name or an ID in hexadecimal. An ID need not belong to a member. Null for an unknown
- * name.
+ * Resolves a member name or a hexadecimal ID to an ID. An ID need not belong to a member. Returns
+ * null for an unknown name.
  *
- * @throws Failure if the text fits several members: names need not be unique, and can look like IDs
+ * @throws Failure if the text matches several members. Names need not be unique, and can look like
+ *   IDs
  */
 export function findMemberId(members: readonly Listed[], text: string): bigint | null {
   const id = isId(text) ? idOf(text) : null;

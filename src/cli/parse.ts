@@ -9,13 +9,18 @@ export interface Syntax {
   readonly flags: Flags;
   /** The words after this many arguments are arguments too, even if they look like flags. */
   readonly maxOwnArgs?: number | undefined;
-  /** For a command that accepts the flags of `raftkv server`. Others do not load this module. */
+  /**
+   * Set for commands that accept the flags of `raftkv server`. Other commands do not load that
+   * module.
+   */
   readonly server?: typeof ServerFlags | undefined;
 }
 
 /** A parsed command line. */
 export interface CommandLine {
-  /** The texts of the flags that were given, by name. The last one of a name counts. */
+  /**
+   * The texts of the flags that were given, by name. If a flag is repeated, the last value wins.
+   */
   readonly given: ReadonlyMap<string, string>;
   readonly args: readonly string[];
   /** The arguments after `--`, which `args` contains too. Null without `--`. */
@@ -32,7 +37,7 @@ const LIKE_ETCD = {
   // The word after a flag is its value, even in `--password -x`.
   'nargs-eats-options': true,
   'duplicate-arguments-array': false,
-  // A flag has no other names than those that it declares. `--no-password` is one.
+  // A flag has only the names that it declares. `--no-password` is a flag, not a negation.
   'boolean-negation': false,
   'camel-case-expansion': false,
   'dot-notation': false,
@@ -52,7 +57,8 @@ const MARK = '\uDC00';
  */
 export function parseCommandLine(words: readonly string[], syntax: Syntax): CommandLine {
   const { maxOwnArgs = words.length } = syntax;
-  // yargs can stop only at the first argument. So it gets one more word at a time.
+  // yargs can only stop at the first argument, so we parse one more word at a time until there are
+  // enough arguments.
   for (let count = maxOwnArgs; count < words.length; count++) {
     const line = parseWords(words.slice(0, count), syntax);
     if (line?.args.length === maxOwnArgs) {

@@ -10,8 +10,8 @@ export type Output = readonly (string | Buffer)[];
  */
 
 /**
- * The fields of a message, as Go's JSON has them: with the names of the proto file, and without
- * zero values.
+ * Returns the fields of a message as Go's JSON encoder writes them, with the names from the proto
+ * file and without zero values.
  */
 export function plainMessage(
   type: MessageType<unknown>,

@@ -5,8 +5,8 @@ import { constants } from 'node:os';
 import { addressToBind } from '../net/listener.js';
 
 /**
- * Aborted with the name of the signal by SIGINT, SIGTERM, SIGHUP and Ctrl-Break on Windows, so that
- * a command can release its resources first.
+ * Returns a signal that is aborted on SIGINT, SIGTERM, SIGHUP, and Ctrl-Break on Windows, so that a
+ * command can release its resources before it exits. The abort reason is the name of the signal.
  */
 export function interruption(
   onEach: (signal: NodeJS.Signals) => void = () => undefined,

@@ -4,7 +4,7 @@ const REDRAW_MS = 200;
 /** Moves the cursor to the beginning of the line, and erases the line. */
 const ERASE = '\r\x1b[K';
 
-/** Work within other work gets no line of its own. */
+/** Nested work does not get its own progress line. */
 let isShown = false;
 
 /** Reports how many bytes are done, and how many there are in total if that is known. */

@@ -30,7 +30,7 @@ import { ignorePipeErrors, note, writeOut } from './stdio.js';
 const OK = 0;
 const FAILED = 1;
 const BAD_ARGUMENTS = 2;
-/** The data directory cannot be used. A restart does not help: an operator must fix it. */
+/** The data directory cannot be used. A restart does not help, and an operator must fix it. */
 const UNUSABLE_DATA = 3;
 const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_INCONSISTENT',
@@ -50,10 +50,7 @@ const UNUSABLE_DATA_CODES = new Set([
   'MEMBER_CLUSTER_OUTDATED',
 ]);
 
-/**
- * The program for `raftkv server`. Without the code of the other commands, a member needs less
- * memory.
- */
+/** The entry point for `raftkv server`. It does not load the other commands, which saves memory. */
 export async function main([, ...args]: readonly string[]): Promise<void> {
   ignorePipeErrors();
   if (args.some((arg) => /^--?version$/.test(arg))) await writeOut([versionText()]);
@@ -71,7 +68,8 @@ export function parseServerFlags(words: readonly string[]): serverFlags.FlagText
 
 /** Runs `raftkv server`. Returns the exit code when the server has stopped. */
 export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise<number> {
-  // SIGHUP reopens log files. It must not end a member that has none, or has not opened them yet.
+  // SIGHUP reopens log files. It must not terminate a member that has no log files, or has not
+  // opened them yet.
   process.on('SIGHUP', () => undefined);
   releaseOutputFilesAtExit();
   tuneMalloc();
@@ -126,7 +124,8 @@ async function serve(
     process.exit(exitCodeOf(error));
   };
   process.on('uncaughtException', (error) => exitWith(error, 'unexpected error, exiting'));
-  // A key may come from a pipe that never ends, and only a signal without a handler ends that read.
+  // A key may come from a pipe that never closes. Only a signal without a handler can interrupt
+  // that read, so the handlers are installed after the keys were read.
   let onKeysRead!: () => void;
   const keysRead = new Promise<void>((resolve) => (onKeysRead = resolve));
   const stopSignal = keysRead.then(() => waitForSignal(logger));
@@ -153,7 +152,8 @@ async function serve(
   const aborted = new AbortController();
   void stopSignal.then(() => aborted.abort());
   let server: Server;
-  // For each member of this process, because the first one may never be ready.
+  // Called again after each rejoin, because the first member of this process may never become
+  // ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -208,11 +208,11 @@ async function serve(
 }
 
 /**
- * Returns the function that ends the start of a unit with `Type=notify`. Node.js has no datagram
- * sockets for files, and by default systemd ignores other processes such as `systemd-notify`. So
- * this process calls the library of systemd.
+ * Returns the function that tells a systemd unit with `Type=notify` that the member is ready.
+ * Node.js has no Unix datagram sockets, and by default systemd ignores other processes such as
+ * `systemd-notify`. This process therefore calls libsystemd directly.
  *
- * @throws ConfigError if the library cannot be loaded: systemd would wait for ever
+ * @throws ConfigError if the library cannot be loaded, because systemd would wait forever
  */
 function systemdNotifier(logger: Logger): () => void {
   if (!process.env['NOTIFY_SOCKET']) return () => undefined;
@@ -237,10 +237,10 @@ function systemdNotifier(logger: Logger): () => void {
  * has changed.
  */
 function tuneGarbageCollector(): void {
-  // If a collection finds many requests in progress, V8 would take their objects for long-lived
-  // ones, and allocate those of all later requests in the old generation.
+  // If a collection finds many requests in flight, V8 would treat their objects as long-lived, and
+  // allocate the objects of all later requests in the old generation.
   setFlagsFromString('--no-allocation-site-pretenuring');
-  // V8 alone would let the garbage grow beyond a small container.
+  // By default, V8 would let garbage grow beyond the memory limit of a small container.
   if (heapLimits().isContainerSmaller) return setFlagsFromString('--heap-growing-percent=30');
   // Collects garbage when the heap has 2.5 times its size after the last full collection. With a
   // heap limit of 2 GiB or more, V8 would wait for up to 4 times that size.
@@ -259,14 +259,17 @@ function nativeFunction(library: string, declaration: string) {
 const M_TRIM_THRESHOLD = -1;
 const M_MMAP_THRESHOLD = -3;
 const M_ARENA_MAX = -8;
-/** glibc returns a larger allocation to the system when it is freed. */
+/** glibc returns allocations above this size to the system as soon as they are freed. */
 const MAX_KEPT_BLOCK_BYTES = 2 * 2 ** 20;
-/** Free memory at the end of an arena. With less, each large response causes page faults. */
+/**
+ * How much free memory glibc keeps at the end of an arena. With less, each large response causes
+ * page faults.
+ */
 const MAX_KEPT_END_BYTES = 8 * 2 ** 20;
 
 /**
- * Has most of the effect of `MALLOC_ARENA_MAX=1`. Later threads get no arenas of their own, and
- * those that exist already do not keep the large batches of LevelDB. Must be called before the
+ * Has most of the effect of `MALLOC_ARENA_MAX=1`. Threads that start later get no arenas of their
+ * own, and the existing arenas do not retain LevelDB's large batches. Must be called before the
  * thread pool is used. See docs/decisions/0014.
  */
 function tuneMalloc(): void {
@@ -284,15 +287,16 @@ function tuneMalloc(): void {
   }
 }
 
-/** V8 doubles a semi-space, so it stops at 8 MiB. */
+/** V8 grows a semi-space by doubling it, so this threshold stops the growth at 8 MiB. */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
 /** If collections are further apart, a larger young generation saves no time. */
 const IDLE_COLLECTION_MS = 2_000;
 
 /**
  * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. Below
- * that size the space grows only in a busy member: V8 would double it for the objects of the start.
- * On Node.js 20 the limit costs too much speed. See docs/decisions/0014.
+ * that size the space grows only while the member is busy, because V8 would otherwise double it for
+ * the objects created during startup. On Node.js 20 the limit costs too much speed. See
+ * docs/decisions/0014.
  *
  * @returns a function to call when the member has started
  */
@@ -338,7 +342,10 @@ function wasRemoved(error: Error): boolean {
 /** On Windows these are Ctrl-C, Ctrl-Break, and the closing of the console. */
 const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];
 
-/** Resolves at the first of STOP_SIGNALS. The second one exits immediately. */
+/**
+ * Resolves on the first of STOP_SIGNALS, which starts a graceful shutdown. A second signal exits
+ * immediately.
+ */
 function waitForSignal(logger: Logger): Promise<NodeJS.Signals> {
   return new Promise((resolve) => {
     let isStopping = false;

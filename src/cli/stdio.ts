@@ -49,7 +49,10 @@ export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, v
   }
 }
 
-/** Asks for a "yes". @param otherwise begins the error after another answer */
+/**
+ * Asks the user to type "yes".
+ * @param otherwise the start of the error message for any other answer
+ */
 export async function confirm(action: string, otherwise: string): Promise<void> {
   note(`Type "yes" to ${action}:`);
   for await (const line of linesOfStdin()) {
@@ -88,7 +91,8 @@ export async function readNewPassword(user: string): Promise<string> {
 /** Parses `--user` and `--password`. Prompts for a missing password. Undefined without a user. */
 export async function readLogin(user: string, password: string): Promise<Login | undefined> {
   if (user === '') return undefined;
-  // In the chart, the variable has the content of `--initial-root-password-file`.
+  // In the Helm chart, the variable holds the content of `--initial-root-password-file`, which may
+  // end with a newline.
   if (password !== '') return { username: user, password: password.replace(/\r?\n$/, '') };
   const [, username = '', given] = /^([^:]*)(?::([\s\S]*))?$/.exec(user) ?? [];
   return { username, password: given ?? (await readPassword('Password: ')) };

@@ -12,7 +12,7 @@ export function parseWholeNumber(text = ''): number {
   throw commandError(`expected a whole number, found "${text}"`);
 }
 
-/** In milliseconds. The text is a duration as in Go, such as `1m30s`, or a number of seconds. */
+/** Parses a Go duration such as `1m30s`, or a number of seconds, and returns milliseconds. */
 export function durationOf(name: string, text: string, leastMs = 1): number {
   const seconds = parseGoInteger(text);
   const ms = seconds === null ? parseGoDuration(text) : seconds * 1000;
@@ -55,7 +55,8 @@ interface RangeFlags {
 }
 
 /**
- * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd`: only the key.
+ * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd` selects only the
+ * key.
  */
 export function rangeFields(
   flags: RangeFlags,
@@ -65,7 +66,7 @@ export function rangeFields(
   if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {
     throw badArguments('range_end, `--prefix` and `--from-key` exclude each other, choose one');
   }
-  // Keys cannot be empty: a zero byte is the lowest key.
+  // Keys cannot be empty, so a zero byte is the lowest key.
   if (key === '' && (prefix || fromKey)) return { key: '\0', rangeEnd: '\0' };
   const end = fromKey ? ZERO_BYTE : prefix ? prefixEnd(key) : (rangeEnd ?? '');
   return { key: keyOf(key), rangeEnd: keyOf(end) };

@@ -2,15 +2,18 @@ import { text } from 'node:stream/consumers';
 import { asError } from '../lib/errors.js';
 import type { Globals } from './command.js';
 
-/** The process at an endpoint is no member yet. The message is its reason. */
+/** The process at an endpoint is not a member yet. The message says why. */
 export class WaitingError extends Error {}
 
-/** Whether a call has failed as it does at a process that waits. */
+/** Whether a call failed in the way that calls to a replica that is waiting to join do. */
 export function lacksGrpc(thrown: unknown): boolean {
   return asError(thrown).message.includes('no gRPC is spoken there');
 }
 
-/** Asks the /readyz of an endpoint why it waits to join a cluster. Null if it does not. */
+/**
+ * Asks an endpoint's /readyz why it is waiting to join a cluster. Returns null if it is not
+ * waiting.
+ */
 export async function askWhyWaiting(
   { tls, dialTimeoutMs }: Globals,
   endpoint: string,

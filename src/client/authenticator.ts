@@ -4,12 +4,12 @@ import { type Channel, ChannelError } from './channel.js';
 import { type ClientError, fromStatus, hasReason } from './errors.js';
 import type { Login, Token } from './types.js';
 
-/** The longest time for one authentication. */
+/** The timeout for one authentication. */
 const AUTHENTICATE_MS = 5_000;
 
-/** The token of a user, for all calls of a client: every member accepts it. */
+/** Keeps one token for all calls of a client, because every member accepts the same token. */
 export class Authenticator {
-  /** Undefined: authentication is disabled in the cluster. Null: the next call authenticates. */
+  /** Resolves to undefined if authentication is disabled. If null, the next call authenticates. */
   #token: Promise<string | undefined> | null;
 
   constructor(private readonly login: Login | Token) {

@@ -14,16 +14,16 @@ import { aborted, ClientError, fromStatus, unlessAborted } from './errors.js';
 import { CALL, checkOptions } from './options.js';
 import type { Answer, CallOptions } from './types.js';
 
-/** Pauses between attempts while no member has a leader. An election takes about a second. */
+/** The backoff between attempts while no member has a leader. An election takes about a second. */
 const BACKOFF: Backoff = { firstMs: 25, maxMs: 200 };
 /**
  * The budget for retries of calls that an overloaded member has refused. Each successful call earns
- * a part of a retry, so retries add at most that part to the load.
+ * a fraction of a retry, so retries add at most that fraction to the load.
  */
 const MAX_RETRY_BUDGET = 10;
 const RETRIES_PER_SUCCESS = 0.1;
 /**
- * The part of the remaining time for the first attempt, if another member can answer too. Later
+ * The fraction of the remaining time for the first attempt, if another member can answer too. Later
  * attempts get more.
  */
 const FIRST_ATTEMPT_PART = 1 / 3;
@@ -39,7 +39,10 @@ interface Request<T> {
   /** For an idempotent write: called for each failed attempt that may have been applied. */
   readonly onMaybeApplied?: (() => void) | undefined;
   readonly deadline: number;
-  /** Another member can answer too, so one that does not respond must not use up the time. */
+  /**
+   * Whether each attempt gets only part of the time. Set if another member can answer too, so that
+   * an unresponsive member does not use up the whole timeout.
+   */
   readonly splitsTime: boolean;
   readonly send: (channel: Channel, call: ChannelCall) => Promise<T>;
 }
@@ -57,9 +60,10 @@ export class Calls {
   ) {}
 
   /**
-   * Sends a request to the next endpoint, and to others as long as the failures are `retryable`.
-   * When all have failed, starts again if a member has no leader, or with `waitForReady`. After
-   * `too many requests` it pauses before the next endpoint. Rejects with ClientError.
+   * Sends a request to the next endpoint, and then to the others as long as the failures are
+   * `retryable`. When all have failed, it starts over if a member had no leader or `waitForReady`
+   * is set. After `too many requests` it backs off before it tries the next endpoint. Rejects with
+   * ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,
@@ -104,7 +108,7 @@ export class Calls {
     }
   }
 
-  /** Whether a call may start again after a pause. */
+  /** Whether a call may be retried after a backoff. Retrying a refusal uses up retry budget. */
   #takeRetry(failure: ClientError, waitForReady: boolean): boolean {
     if (!isRefused(failure)) return waitForReady || hasNoLeader(failure);
     if (this.#retryBudget < 1) return false;
@@ -136,7 +140,7 @@ export class Calls {
         return await this.#send(request, attempt);
       } catch (thrown) {
         if (!canRepeat(thrown) || isRefused(thrown)) throw thrown;
-        // If a member says that there is no leader, this explains the failures of the others.
+        // Keep a "no leader" error, because it explains the failures of the other members.
         if (failure === null || !hasNoLeader(failure)) failure = thrown;
         if (thrown.code === 'CLIENT_UNREACHABLE' || this.clock.now() >= request.deadline) break;
       }
@@ -188,10 +192,10 @@ function canRepeat(thrown: unknown): thrown is ClientError {
   return thrown instanceof ClientError && thrown.retryable && thrown.code !== 'CLIENT_ABORTED';
 }
 
-/** The error of a call of which this attempt or an earlier one may have been applied. */
+/** Returns the error with `maybeApplied` set, for a call that some attempt may have applied. */
 function asMaybeApplied(thrown: unknown): unknown {
   if (!(thrown instanceof ClientError)) return thrown;
-  // A copy, because calls that wait for the same login or connection share its error.
+  // Copy the error, because calls that wait for the same login or connection share it.
   const { code, message, endpoint, retryable, status, cause } = thrown;
   const details = { endpoint, retryable, cause, ...(status !== null && { status }) };
   return new ClientError(code, message, { ...details, maybeApplied: true });
@@ -205,7 +209,7 @@ function hasNoLeader({ reason }: ClientError): boolean {
   return reason === 'NO_LEADER';
 }
 
-/** The header of a response from a server that sent none has no values. */
+/** Fills in an empty header if the server sent none. */
 function withHeader<Response>(response: Response): Answer<Response> {
   const answer = response as Answer<Response> & { readonly header?: ResponseHeader };
   return 'header' in answer && answer.header === undefined
@@ -227,7 +231,7 @@ async function sendOnStream(
   return response;
 }
 
-/** The client sends no more messages than this request. */
+/** Returns a function that sends one request on a stream and then half-closes it. */
 export function sendOnly(request: Uint8Array): (stream: ChannelStream) => void {
   return (stream) => {
     stream.send(request);
@@ -258,8 +262,8 @@ function exchange(
 }
 
 /**
- * Converts errors of calls and streams. Throws all other errors: they are bugs, or come from the
- * application.
+ * Converts the errors of calls and streams. Rethrows all other errors, because they are bugs or
+ * come from the application.
  */
 function toClientError(
   thrown: unknown,

@@ -1,4 +1,4 @@
-/** How a call ended when it did not succeed: gRPC's status code and the server's text. */
+/** The error of a failed call, with the gRPC status code and the server's message. */
 export class ChannelError extends Error {
   constructor(
     readonly status: number,

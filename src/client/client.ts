@@ -94,12 +94,12 @@ export abstract class Client {
     return this.call(LeaseService.LeaseRevoke, { ID }, call);
   }
 
-  /** Renews the lease once. A TTL of 0: the lease does not exist. */
+  /** Renews the lease once. A TTL of 0 in the response means that the lease does not exist. */
   leaseKeepAlive(ID: bigint, call?: CallOptions): Promise<Answer<LeaseKeepAliveResponse>> {
     return this.call(LeaseService.LeaseKeepAlive, { ID }, { isIdempotent: true, ...call });
   }
 
-  /** The members that one of them knows, also without a leader. */
+  /** Lists the members as the answering member knows them. It works even without a leader. */
   memberList(call?: CallOptions): Promise<MemberListResponse> {
     return this.call(ClusterService.MemberList, {}, { requireLeader: false, ...call });
   }

@@ -29,13 +29,13 @@ export interface ClusterClientOptions {
   /** Timeout of a call, in milliseconds. Default: 5000. */
   readonly commandTimeoutMs?: number;
   /**
-   * The user, if authentication is enabled. The client renews its token automatically. Or a token,
-   * which it cannot renew.
+   * The credentials, if authentication is enabled. With a user and password, the client renews its
+   * token automatically. It cannot renew a token that is passed directly.
    */
   readonly auth?: Login | Token | undefined;
   /** Default: the system clock. */
   readonly clock?: Clock;
-  /** For random pauses between reconnects. Default: the random numbers of the system. */
+  /** The source of jitter for the reconnect backoff. Default: the system's random numbers. */
   readonly random?: Random;
 }
 
@@ -47,7 +47,7 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
   random: is.object,
 };
 
-/** A client that continues at another member when one fails. */
+/** A client that fails over to another member when one fails. */
 export class ClusterClient extends Client {
   readonly #channels: readonly Channel[];
   readonly #calls: Calls;

@@ -6,7 +6,7 @@ import { ClientError, unreachable } from './errors.js';
 
 /** If an endpoint has not connected after this time, the client also connects to the next one. */
 const NEXT_DIAL_MS = 200;
-/** The limit for an attempt to connect that waits for slow name servers. */
+/** The time limit for a connection attempt that is waiting for slow name servers. */
 const MAX_SLOW_DIAL_MS = 30_000;
 /**
  * How long the client prefers other endpoints after a failure, and how often it probes an endpoint
@@ -19,15 +19,15 @@ export class Endpoint {
   /** Other endpoints are preferred until this time of the clock. */
   avoidUntil = -Infinity;
   /**
-   * It could not be connected, or a call got no answer. Others are preferred until it has answered
-   * a probe.
+   * Whether the endpoint could not be connected or a call to it got no answer. Other endpoints are
+   * preferred until it has answered a probe.
    */
   isDown = false;
 
   constructor(readonly channel: Channel) {}
 }
 
-/** Selects the endpoint of each attempt: in turn, but others first after a failure. */
+/** Selects an endpoint for each attempt, round-robin, and avoids endpoints that just failed. */
 export class Endpoints {
   readonly all: readonly Endpoint[];
   readonly #clock: Clock;
@@ -88,7 +88,8 @@ export class Endpoints {
   }
 
   /**
-   * The endpoints in turn. Those that have just failed follow, and those that are down are last.
+   * Returns the endpoints in round-robin order, except that recently failed endpoints come later
+   * and endpoints that are down come last.
    */
   #inOrder(turn: number): readonly Endpoint[] {
     const { all } = this;
@@ -102,7 +103,8 @@ export class Endpoints {
   }
 
   /**
-   * The first connected endpoint. Null if all have failed, or if none has connected for a while.
+   * Returns the first endpoint that connects, or null if all fail or none connects within
+   * NEXT_DIAL_MS.
    */
   async #firstOf(dials: readonly Promise<Endpoint>[]): Promise<Endpoint | null> {
     const settled = new AbortController();
@@ -115,8 +117,8 @@ export class Endpoints {
   }
 
   /**
-   * Uses an endpoint again when it has answered a request: a process that is suspended keeps its
-   * connections. An error is an answer too.
+   * Marks an endpoint as up once it answers a request. An open connection is not enough, because a
+   * suspended process keeps its connections. An error response counts as an answer.
    */
   async #probe(endpoint: Endpoint): Promise<void> {
     this.#avoid(endpoint);

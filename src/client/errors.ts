@@ -18,7 +18,8 @@ import { type ClientErrorReason, reasonOf } from './reasons.js';
  * | CLIENT_BAD_ENDPOINT | an endpoint is no host:port, or there is none    | no                |
  * | CLIENT_BAD_ARGUMENT | an option is unknown, or has an invalid value    | no                |
  *
- * With `isIdempotent`, the code is that of one attempt, and only `maybeApplied` covers all of them.
+ * With `isIdempotent`, the code describes a single attempt. Only `maybeApplied` covers all
+ * attempts.
  */
 export type ClientErrorCode =
   | 'CLIENT_UNREACHABLE'
@@ -32,13 +33,13 @@ export type ClientErrorCode =
   | 'CLIENT_BAD_ARGUMENT';
 
 /**
- * A call that did not succeed. Tell errors apart by `code` and `reason`. The message is for people:
- * it is the server's own text where there is one.
+ * A call that did not succeed. Tell errors apart by `code` and `reason`. The message is meant for
+ * humans, and is the server's own text where there is one.
  */
 export class ClientError extends RaftkvError {
   /** The kind of the failure. */
   readonly code: ClientErrorCode;
-  /** Why the member has refused the request, such as `PERMISSION_DENIED`. Null: another reason. */
+  /** Why the member refused the request, such as `PERMISSION_DENIED`. Null for other failures. */
   readonly reason: ClientErrorReason | null;
   /** The last endpoint, as configured. All endpoints if none could be reached. */
   readonly endpoint: string;
@@ -78,7 +79,7 @@ export class ClientError extends RaftkvError {
   }
 }
 
-/** No endpoint could be connected. Names each reason once, after the endpoints that have it. */
+/** The error when no endpoint could be connected. It groups the endpoints by failure reason. */
 export function unreachable(failures: readonly ClientError[]): ClientError {
   const reasons = [...new Set(failures.map(({ message }) => message))]
     .map((reason) => {
@@ -93,7 +94,7 @@ export function unreachable(failures: readonly ClientError[]): ClientError {
   });
 }
 
-/** The error of a call that the caller aborted. `maybeApplied`: a write had been sent. */
+/** The error of a call that the caller aborted. `maybeApplied` means that a write had been sent. */
 export function aborted(
   endpoint: string,
   signal: AbortSignal | undefined,
@@ -122,8 +123,8 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
 }
 
 /**
- * The text of grpc-js for REFUSED_STREAM: the server has not processed the call, for example
- * because it stops (RFC 9113, 8.7).
+ * The grpc-js message for REFUSED_STREAM. It means that the server has not processed the call, for
+ * example because it is stopping (RFC 9113, 8.7).
  */
 const STREAM_REFUSED = 'Stream refused by server';
 
@@ -164,7 +165,7 @@ const UNKNOWN_SERVICE =
 /**
  * Converts the status of a failed call.
  *
- * @param isWrite it changes something, and must not be applied twice
+ * @param isWrite whether the request changes something and must not be applied twice
  */
 export function fromStatus(
   status: number,
@@ -192,7 +193,7 @@ export function fromStatus(
 }
 
 function codeOf(status: number, text: string): ClientErrorCode {
-  // Voters serve the request.
+  // A learner refused the request, but a voter can serve it.
   if (text === EtcdError.notForLearners) return 'CLIENT_UNAVAILABLE';
   switch (status) {
     case Status.UNAVAILABLE:

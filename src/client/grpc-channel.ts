@@ -19,9 +19,12 @@ import { sourceOf } from './tls-options.js';
 /** etcd's servers close connections of clients that ping more often than every 5 s. */
 const KEEPALIVE_TIME_MS = 5_500;
 const KEEPALIVE_TIMEOUT_MS = 3_000;
-/** The call that asks why a channel has failed ends at once, unless this process is stalled. */
+/**
+ * The timeout of the call that finds out why a channel has failed. That call ends at once unless
+ * this process is stalled.
+ */
 const CONNECTION_ERROR_MS = 2_000;
-/** How often an attempt to connect checks whether it still waits for the lookup of its host. */
+/** How often a connection attempt checks whether it is still waiting for a DNS lookup. */
 const LOOKUP_POLL_MS = 250;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
@@ -199,8 +202,8 @@ export class GrpcChannel implements Channel {
   }
 
   /**
-   * Channels do not expose the reason of a failure, but a failed call does. Status has no side
-   * effects if it succeeds.
+   * Finds out why the connection failed by making a call, because channels do not expose the reason
+   * but a failed call does. It calls Status, which has no side effects if it succeeds.
    */
   #connectionError(): Promise<string> {
     return new Promise((resolve) => {
@@ -288,7 +291,8 @@ function explain(text: string): string {
   if (text.includes('the peer does not use TLS')) {
     return 'the peer does not use TLS; http:// does without';
   }
-  // Node's error when the first bytes are not HTTP/2, or that of a TLS handshake without it.
+  // Node's error when the first bytes are not HTTP/2, or the error of a TLS handshake that did not
+  // negotiate HTTP/2.
   if (text.startsWith('Protocol error') || text.includes('the peer answers in HTTP/1.1')) {
     return (
       'no gRPC is spoken there; is it a replica that waits to join (see `raftkv status`), ' +

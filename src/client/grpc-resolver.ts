@@ -3,10 +3,13 @@ import { experimental, Metadata, status } from '@grpc/grpc-js';
 import { resolveHost } from '../lib/names.js';
 
 const SCHEME = 'raftkv';
-/** The least time between two lookups. grpc-js asks for one after each failed connection. */
+/** The minimum time between two lookups. grpc-js asks for one after each failed connection. */
 const PAUSE_MS = 1_000;
 
-/** The target of grpc-js for `host:port`. Its own resolver would use the thread pool. */
+/**
+ * Returns the grpc-js target for `host:port`. Host names use a custom resolver, because the one in
+ * grpc-js would use the thread pool.
+ */
 export function grpcTargetOf(address: string): string {
   if (isIP(experimental.splitHostPort(address)?.host ?? '') !== 0) return `dns:${address}`;
   experimental.registerResolver(SCHEME, NameResolver);

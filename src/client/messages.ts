@@ -23,7 +23,7 @@ import type {
   Txn,
 } from './types.js';
 
-/** Converts a key for a request: there, keys are strings with one character per byte. */
+/** Converts a key to the form that requests use, a string with one character per byte. */
 export function keyOf(key: Bytes): string {
   return toBuffer(key).toString('latin1');
 }
@@ -99,8 +99,8 @@ const RELATIONS = {
 export type Relation = '=' | '!=' | '<' | '>';
 
 /**
- * True if the field `target` of the key has this relation to `expected`. Revisions of a key that
- * does not exist are 0.
+ * Returns a comparison that holds if the field `target` of the key has this relation to `expected`.
+ * Revisions of a key that does not exist are 0.
  */
 export function compare(
   key: Bytes,

@@ -7,12 +7,12 @@ export function toBuffer(bytes: Bytes): Buffer {
     : Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength);
 }
 
-/** As `rangeEnd`: no upper bound. As `key` and `rangeEnd`: all keys. */
+/** As `rangeEnd`, it means no upper bound. As both `key` and `rangeEnd`, it means all keys. */
 export const ZERO_BYTE = Buffer.of(0);
 
 /**
- * The `rangeEnd` for all keys with this prefix, as clientv3's `GetPrefixRangeEnd`: the last byte is
- * incremented.
+ * Returns the `rangeEnd` for all keys with this prefix by incrementing the last byte, like
+ * clientv3's `GetPrefixRangeEnd`.
  */
 export function prefixEnd(prefix: Bytes): Buffer {
   const end = Buffer.from(toBuffer(prefix));
@@ -26,14 +26,14 @@ export function prefixEnd(prefix: Bytes): Buffer {
   return ZERO_BYTE;
 }
 
-/** The range of all keys with this prefix. An empty prefix: all keys. */
+/** Returns the range of all keys with this prefix. An empty prefix selects all keys. */
 export function prefixRange(prefix: Bytes): { readonly key: Buffer; readonly rangeEnd: Buffer } {
   return prefix.length === 0
     ? { key: ZERO_BYTE, rangeEnd: ZERO_BYTE }
     : { key: toBuffer(prefix), rangeEnd: prefixEnd(prefix) };
 }
 
-/** The number of keys per page adapts so that the size of a page is between these. */
+/** The number of keys per page adapts so that the page size stays between these two limits. */
 const SMALL_PAGE_BYTES = 1024 * 1024;
 const LARGE_PAGE_BYTES = 4 * 1024 * 1024;
 export const FIRST_PAGE_KEYS = 100;

@@ -70,8 +70,8 @@ const TEXTS: Readonly<Record<ClientErrorReason, string>> = {
 const REASONS = Object.keys(TEXTS) as readonly ClientErrorReason[];
 
 /**
- * The reason in the text of a member. etcd puts a prefix before some texts, and an embedded member
- * appends why it has no leader.
+ * Finds the reason in a member's error text. It matches substrings, because etcd adds a prefix to
+ * some texts and an embedded member appends why it has no leader.
  */
 export function reasonOf(text: string): ClientErrorReason | null {
   return REASONS.find((reason) => text.includes(TEXTS[reason])) ?? null;

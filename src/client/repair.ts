@@ -10,7 +10,7 @@ const PLAN_TIMEOUT_MS = 60_000;
 const RESTART_TIMEOUT_MS = 300_000;
 const POLL_MS = 50;
 
-/** Part of each request, because a login needs a leader. */
+/** Credentials that are sent with each request, because a normal login needs a leader. */
 export interface RepairLogin {
   readonly user?: string;
   readonly password?: string;
@@ -26,7 +26,7 @@ export function planRepair(client: Client, login: RepairLogin): Promise<RepairRe
 
 /**
  * Repairs the cluster with the member of `plan`, which checks again that the majority is lost.
- * Resolves when it runs as a member of the new cluster, to its state there.
+ * Resolves to the member's state once it runs in the new cluster.
  */
 export async function executeRepair(
   client: Client,

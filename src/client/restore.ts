@@ -9,9 +9,9 @@ import type { Input } from '../rpc/message.js';
 import type { Client } from './client.js';
 import { hasReason } from './errors.js';
 
-/** A multiple of the blocks in src/kv/restore.ts, and within the receive limit of every member. */
+/** A multiple of the block size in src/kv/restore.ts, and within every member's receive limit. */
 export const PART_BYTES = 256 * 1024;
-/** A part of the TTL in src/kv/restore.ts. */
+/** The lease renewal interval, a fraction of the TTL in src/kv/restore.ts. */
 const RENEWAL_MS = 5_000;
 const STEP_TIMEOUT_MS = 60_000;
 /** The members read the backup three times. */
@@ -23,12 +23,12 @@ export interface ClusterRestore {
   readonly id: bigint;
   /** The name of the backup, for the audit log. */
   readonly backup: string;
-  /** The timeline in that name, if it is one of a scheduled backup. */
+  /** The timeline id in the backup's name, if it is a scheduled backup. */
   readonly backupTimelineId?: bigint | undefined;
   readonly sizeBytes: number;
-  /** Returns PART_BYTES of the backup, or its rest. */
+  /** Returns PART_BYTES of the backup from `offset`, or fewer at the end. */
   readonly read: (offset: number) => Promise<Buffer>;
-  /** Saves the present state. Writes are refused by then. */
+  /** Saves the current state. The cluster already refuses writes when this is called. */
   readonly save: () => Promise<void>;
   /** Called before the last step. An error before it means that nothing was restored. */
   readonly onFinishing: () => void;
@@ -37,7 +37,7 @@ export interface ClusterRestore {
   readonly signal: AbortSignal;
 }
 
-/** Resolves to the new revision; to null if the backup has enabled authentication meanwhile. */
+/** Resolves to the new revision, or to null if restoring the backup enabled authentication. */
 export async function restoreCluster(
   client: Client,
   restore: ClusterRestore,
@@ -72,7 +72,7 @@ export async function restoreCluster(
   }
 }
 
-/** If the lease is lost, the next step says so. */
+/** Renews the restore's lease. Errors are ignored, because the next step reports a lost lease. */
 async function keepAlive(client: Client, id: bigint, clock: Clock, signal: AbortSignal) {
   while (!signal.aborted) {
     await client.leaseKeepAlive(id, { signal }).catch(() => undefined);

@@ -31,7 +31,10 @@ export interface CallOptions {
    * once.
    */
   readonly waitForReady?: boolean;
-  /** The request can be applied more than once. Default: only requests that change nothing. */
+  /**
+   * Whether the request can safely be applied more than once. Default: true only for read-only
+   * requests.
+   */
   readonly isIdempotent?: boolean;
   /**
    * A member without a leader rejects the call. Default: true, except for methods that describe one
@@ -60,7 +63,7 @@ export type StatusResponse = Answer<WireStatusResponse>;
 
 /** Turns the key of a request into a range. */
 export interface RangeEnd {
-  /** The end of the range, which is exclusive. A single zero byte: no upper bound. */
+  /** The exclusive end of the range. A single zero byte means no upper bound. */
   readonly rangeEnd?: Bytes | undefined;
 }
 
@@ -87,7 +90,7 @@ export type CompareTarget = NonNullable<Compare['targetUnion']>['case'];
 
 /** The options of {@link Client.watch}. */
 export interface WatchRequestOptions extends RangeEnd {
-  /** The first revision to receive. 0: the next one. */
+  /** The first revision to receive. 0 means the next revision. */
   readonly startRevision?: number;
   /** Sets `prevKv` of the events. */
   readonly prevKv?: boolean;
@@ -115,8 +118,8 @@ export interface KeyValueEvent {
 }
 
 /**
- * The events of complete revisions. Without events: the watch has received everything up to
- * `header.revision`.
+ * The events of complete revisions. A response without events means that the watch has received
+ * everything up to `header.revision`.
  */
 export interface WatchResponse {
   /** Has the revision of the member, which can be ahead of the events. */
@@ -135,8 +138,7 @@ export interface Watcher extends AsyncIterable<WatchResponse> {
   /** Resolves with the current revision when the server has created the watch. */
   readonly created: Promise<number>;
   /**
-   * Requests a response without events. A server ignores this while the watch receives older
-   * events.
+   * Requests a response without events. A server ignores this while the watch is catching up.
    */
   requestProgress(): void;
   /** Ends the iteration at once, and discards unread responses. */

@@ -30,8 +30,8 @@ const PROGRESS_REQUEST = Watch.request.encode({
 });
 
 /**
- * Pauses between attempts to open a stream. They double with each failure; the first retry is
- * immediate.
+ * The backoff between attempts to open a stream. The first retry is immediate, and then the delay
+ * doubles with each failure.
  */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
@@ -39,7 +39,7 @@ const BACKOFF = { firstMs: 50, maxMs: 1_000 };
  * everything.
  */
 const MAX_UNREAD_BYTES = 4 * 1024 * 1024;
-/** The memory of a response in addition to its message. */
+/** The memory overhead of a response, in addition to its message. */
 const RESPONSE_BYTES = 1_000;
 
 /** The stream was closed because of MAX_UNREAD_BYTES. */
@@ -54,7 +54,7 @@ export class ResumingWatcher implements Watcher {
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #stream: ChannelStream | null = null;
-  /** Failures since a member has created the watch. */
+  /** The number of failures since a member last created the watch. */
   #failures = 0;
   /** The first revision that was not received. 0: the watch starts at the next revision. */
   #nextRevision: number;
@@ -197,8 +197,9 @@ export class ResumingWatcher implements Watcher {
   }
 
   /**
-   * @param isRequested etcd before 3.4.25 sends these notifications too early, so the watch does
-   *   not resume after them
+   * @param isRequested whether the client asked for this notification. etcd before 3.4.25 sends
+   *   requested notifications too early, so they do not advance the revision at which the watch
+   *   resumes
    */
   #onProgress(header: ResponseHeader, isRequested: boolean): void {
     // Ignore a member that lags behind.
@@ -237,7 +238,7 @@ function cancellation({ compactRevision, cancelReason }: WatchReply): ChannelErr
       compactRevision,
     });
   }
-  // Without a reason, the watch can be created again.
+  // If the server gives no reason, the watch can be created again.
   if (cancelReason === '') {
     return new ChannelError(Status.UNAVAILABLE, 'the server has canceled the watch');
   }

@@ -172,7 +172,7 @@ function privateKeyIn(bytes: Buffer, shown: string): KeyObject {
 
 /** A public key, or a certificate that has one. */
 function publicKeyIn(bytes: Buffer, shown: string): KeyObject {
-  // Node would use its public key.
+  // Node would accept a private key here and derive the public key from it.
   if (/-----BEGIN [A-Z ]*PRIVATE KEY-----/.test(bytes.toString('latin1'))) {
     throw new ConfigError(`${shown} is a private key; use priv-key`);
   }

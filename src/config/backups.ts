@@ -12,7 +12,7 @@ export interface BackupPlan {
   readonly retention: number;
 }
 
-/** The value of `--restore-from` with which a cluster begins empty beside backups. */
+/** The value of `--restore-from` that starts an empty cluster even though backups exist. */
 export const NO_RESTORE = 'none';
 
 /** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */

@@ -119,7 +119,7 @@ function readValues(find: (key: OptionKey) => Given | undefined, nameOf: NameOf)
 export type GivenByProgram = Readonly<Partial<Record<OptionKey, unknown>>>;
 
 /**
- * Returns the configuration of an embedded node. The checks and defaults are those of
+ * Returns the configuration of an embedded node. The checks and defaults are the same as for
  * `raftkv server`.
  *
  * @throws ConfigError
@@ -161,7 +161,9 @@ function asText(value: unknown, label: string, name: string): string {
 /** The value of an option, and where it comes from. */
 export interface EffectiveOption {
   readonly flag: string;
-  /** The text of a flag. Null when the default depends on the situation: the help describes it. */
+  /**
+   * The value as flag text. Null if the default depends on the situation, as described in the help.
+   */
   readonly value: string | null;
   /** For example `--name`, `RAFTKV_NAME`, `n1.yaml:4: name` or `default`. */
   readonly source: string;
@@ -176,7 +178,7 @@ export function effectiveOptions(
     const { flag, defaultText } = options[key];
     const found = given.get(flag);
     if (found !== undefined) return { flag, value: found.text, source: found.place };
-    // Without a place for backups, a file that sets their schedule would be rejected.
+    // Omit the schedule if there is no backup location, because such a file would be rejected.
     const isSchedule = key === 'backupIntervalMs' || key === 'backupRetention';
     if (isSchedule && config.backups === null) return { flag, value: null, source: 'default' };
     return { flag, value: derivedValue(key, config) ?? defaultText, source: 'default' };

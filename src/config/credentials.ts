@@ -6,13 +6,13 @@ import { MAX_PASSWORD_BYTES } from '../lib/limits.js';
 import { ConfigError } from './errors.js';
 
 /**
- * Returns `path`, or the copy of this file that systemd has made for a member which may not read
- * it. So a key can belong to root, and the configuration names the same path inside and outside of
- * the unit.
+ * Returns `path` or, if the member may not read that file, the copy that systemd has made of it.
+ * This lets a key belong to root while the configuration names the same path inside and outside the
+ * unit.
  *
- * A copy is a credential whose name is the path with `_` for `/`. `LoadCredential=etc_raftkv:
- * /etc/raftkv` gives such names to all files below this directory. A copy does not change until the
- * next start, so it must not stand in for a revocation list.
+ * The copy is a systemd credential whose name is the path with each `/` replaced by `_`.
+ * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below that directory. A
+ * copy does not change until the next start, so it must not be used for a revocation list.
  */
 export function readablePath(path: string): string {
   const directory = process.env['CREDENTIALS_DIRECTORY'];

@@ -39,7 +39,10 @@ export function isExposed(path: string): boolean {
   return modeOfOthers(statSync(path)) !== 0;
 }
 
-/** Sets the mode 0700, except for a mount point of another user. A start warns about that. */
+/**
+ * Sets the mode to 0700, unless the directory is another user's mount point. The member warns about
+ * that case when it starts.
+ */
 export function restrictToOwner(path: string): void {
   try {
     chmodSync(path, 0o700);

@@ -85,8 +85,8 @@ async function membersOf(given: ReadonlyMap<string, Given>, resolver: Resolver):
 }
 
 /**
- * The host name and its addresses, each with the port. Two URLs with a common entry are the same
- * member.
+ * The host name and its addresses, each with the port. Two URLs that share an entry belong to the
+ * same member.
  */
 async function addressesOf({ host, port }: SrvTarget, resolver: Resolver): Promise<string[]> {
   const addresses = await resolver.addresses(host).catch(() => []);

@@ -3,7 +3,8 @@ import { didYouMean } from './names.js';
 import { boolean, type Given } from './option.js';
 
 /**
- * The feature gates of etcd 3.7, and the option of raftkv or whether raftkv always has the feature.
+ * The feature gates of etcd 3.7. `is` names the equivalent raftkv option, or says whether raftkv
+ * always has the feature.
  */
 const GATES: Readonly<
   Record<string, { readonly stage: 'ALPHA' | 'BETA'; readonly is: boolean | string }>
@@ -18,7 +19,7 @@ const GATES: Readonly<
   StopGRPCServiceOnDefrag: { stage: 'ALPHA', is: false },
   TxnModeWriteWithSharedBuffer: { stage: 'BETA', is: false },
 };
-/** They stand for all others of a stage, except those that are given too. */
+/** These gates set all gates of one stage, except the gates that are given explicitly. */
 const STAGES: Readonly<Record<string, string>> = { AllAlpha: 'ALPHA', AllBeta: 'BETA' };
 
 /**

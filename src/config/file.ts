@@ -14,9 +14,9 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 };
 
 /**
- * etcd ignores unknown keys, and uses the last of several equal ones. raftkv does so with a
- * warning, except for misspelled options, and for keys with these words, where a mistake could
- * expose or lose data.
+ * etcd ignores unknown keys, and uses the last value of a repeated key. raftkv does the same with a
+ * warning, but fails on misspelled options and on keys that contain these words, where a mistake
+ * could expose or lose data.
  */
 const SAFETY_WORDS = new RegExp(
   [
@@ -128,7 +128,7 @@ function scalarText(flag: string, text: string): string {
   return isNumeric && /^[\d.]+e\+?\d+$/i.test(text) ? String(Number(text)) : text;
 }
 
-/** Converts a value to the text of a flag. An empty text: it is not set. */
+/** Converts a value to the text of a flag. An empty string means that the option is not set. */
 function asText(flag: string, value: unknown, place: string): string {
   if (typeof value === 'string') return scalarText(flag, value);
   if (Array.isArray(value)) return value.join();

@@ -32,9 +32,9 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
 }
 
 /**
- * Variables of the command-line client, those that Kubernetes sets for a Service with the name
- * raftkv or etcd, those of images of etcd, and those that `watch` and `lock` set for the program
- * that they run.
+ * Variables that are not server options and are ignored. They belong to the command-line client,
+ * are set by Kubernetes for a Service named raftkv or etcd, come from etcd's images, or are set by
+ * `watch` and `lock` for the program that they run.
  */
 const OTHER_VARIABLES = new RegExp(
   [
@@ -46,8 +46,8 @@ const OTHER_VARIABLES = new RegExp(
 );
 
 /**
- * Reads the variables RAFTKV_* and, for those who replace etcd, ETCD_*, by flag name. RAFTKV_* have
- * precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
+ * Reads the variables RAFTKV_* and, for users migrating from etcd, ETCD_*, by flag name. RAFTKV_*
+ * takes precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
  */
 export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions {
   const etcd = new Map<string, Given>();

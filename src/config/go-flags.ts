@@ -72,7 +72,7 @@ export function parseGoInteger(text: string): number | null {
 }
 
 /**
- * Splits a list at its commas. Ignores empty entries, as etcd does: templates often leave a
+ * Splits a list at its commas. Ignores empty entries, as etcd does, because templates often leave a
  * trailing comma.
  *
  * @throws ConfigError if no entry remains

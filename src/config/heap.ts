@@ -6,37 +6,40 @@ import { ConfigError } from './errors.js';
 const MIB = 2 ** 20;
 
 /**
- * Keys and leases may need this part of V8's old generation, less PROGRAM_MIB. The deletion of all
- * of them in one request needs as much again, and a snapshot is loaded while the old keys are still
- * in memory.
+ * The fraction of V8's old generation, after subtracting PROGRAM_MIB, that keys and leases may use.
+ * Deleting all of them in one request needs the same amount again, and a snapshot is loaded while
+ * the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
-/** The part of the old generation that the budget of the clients may have. */
+/** The fraction of the old generation that the client memory budget may use. */
 const CLIENT_MEMORY_PART = 0.25;
 /** An idle connection needs 5 to 25 KiB of the heap, depending on the headers that it has sent. */
 const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
 /**
- * The default of `--max-semi-space-size` in Node.js 20 and 22. That of Node.js 24 is larger, but
- * small beside its default heap.
+ * The default of `--max-semi-space-size` in Node.js 20 and 22. The default in Node.js 24 is larger,
+ * but still small compared with its default heap.
  */
 const SEMI_SPACE_MIB = 16;
 
-/** The least memory of a container, or of a unit of systemd. Large values need more. */
+/** The minimum memory for a container or a systemd unit. Workloads with large values need more. */
 export const MIN_CONTAINER_BYTES = 256 * MIB;
 /** What a member needs besides its old generation while clients write large values. */
 const OUTSIDE_HEAP_MIB = 300;
-/** The old generation may have this part of the rest. Buffers, caches and garbage grow with it. */
+/**
+ * The fraction of the remaining container memory that the old generation may use. Buffers, caches
+ * and garbage grow along with it.
+ */
 const HEAP_PART = 0.6;
-/** It may always have this part of the container. */
+/** The old generation may always use at least this fraction of the container's memory. */
 const LEAST_HEAP_PART = 0.25;
 /** In a smaller container, caches and queues shrink in proportion. */
 const FULL_BUFFERS_MIB = 1024;
 
 /**
- * How the member divides the heap of its thread, and the memory of its container. Node.js alone
- * would permit a heap that is larger than a small container.
+ * How the member divides the heap of its thread, and the memory of its container. By default,
+ * Node.js would permit a heap that is larger than a small container.
  */
 export function heapLimits(containerBytes = containerLimit(), heapMib = oldGenerationMib()) {
   const containerMib = Math.max(containerBytes, MIN_CONTAINER_BYTES) / MIB;
@@ -48,20 +51,21 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
     connections: Math.floor(CONNECTIONS_PER_MIB * mib),
     /** The factor for the limits of caches and queues, at most 1. */
     bufferScale: Math.min(1, containerMib / FULL_BUFFERS_MIB),
-    /** Whether the container is full before V8 considers its heap to be so. */
+    /** Whether the container runs out of memory before V8 considers its heap full. */
     isContainerSmaller: restMib < heapMib,
   };
 }
 
 /**
- * A member loads keys that need this many times the memory that they may have. It raises NOSPACE
- * only above that limit, and its data and backups must fit into a member with the same heap.
+ * A member still loads keys that need up to this multiple of their memory limit. NOSPACE is raised
+ * only after the limit is exceeded, and the data and its backups must still fit into a member with
+ * the same heap.
  */
 export const MEMORY_TOLERANCE = 1.5;
 
 /**
- * Throws before the keys that a member loads exhaust its heap. It ignores the limit of a container,
- * so that a member above that one still starts, and keys can be deleted.
+ * Throws before the keys that a member loads exhaust its heap. It ignores the container's limit, so
+ * that a member that exceeds it still starts and keys can be deleted.
  * @throws ConfigError
  */
 export function requireHeapFor(memoryBytes: number): void {

@@ -82,7 +82,10 @@ export function identifyCluster(
   return { clusterId: clusterIdOf(identified.map((member) => member.id)), members: identified };
 }
 
-/** The first records of the members in --initial-cluster. They publish the rest when they start. */
+/**
+ * The initial records for the members in --initial-cluster. Each member publishes its name and
+ * client URLs when it starts.
+ */
 export function initialMemberRecords(members: readonly IdentifiedMember[]) {
   return members.map(({ id, peerURLs }) => {
     return { id, name: '', peerURLs, clientURLs: [], isLearner: false };

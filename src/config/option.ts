@@ -11,16 +11,16 @@ export const UINT32 = 2 ** 32 - 1;
 export const DAY = 86_400_000;
 
 /**
- * An option of `raftkv server`. Flag, environment variable, key of the file, help and documentation
- * follow from it.
+ * An option of `raftkv server`. Its flag, environment variable, configuration file key, help and
+ * documentation are all derived from this definition.
  */
 export interface Option<T> {
   /** The name in etcd, if etcd has the option. */
   readonly flag: string;
   readonly kind: Kind<unknown>;
   /**
-   * As a user writes it. Null: the value is null unless it is given. `resolveConfig` may then
-   * derive it from other options.
+   * The default, as a user would write it. If this is null, the value is null unless it is given,
+   * and `resolveConfig` may derive it from other options.
    */
   readonly defaultText: string | null;
   readonly help: string;
@@ -45,7 +45,7 @@ export interface Kind<T> {
 
 interface Definition<T, Default> extends Pick<Option<T>, 'flag' | 'help'> {
   readonly kind: Kind<T>;
-  /** Without it: false for a boolean, otherwise the empty text. */
+  /** If omitted, the default is false for a boolean and the empty string otherwise. */
   readonly defaultText?: Default;
 }
 
@@ -74,7 +74,7 @@ export const backupLocation: Kind<string | null> = {
   label: 'path|URL',
   parse(given, name) {
     if (!given.includes('://') || parseS3Url(given)) return given || null;
-    // The text is not repeated, because such a URL often contains a secret.
+    // The error does not repeat the URL, because such a URL often contains a secret.
     throw new ConfigError(
       `${name}: expected a path or s3://BUCKET/PREFIX/, found another URL; ` +
         'give the address of the store in AWS_ENDPOINT_URL, ' +
@@ -142,7 +142,7 @@ export const voterCount: Kind<number> = {
   },
 };
 
-/** As long as a DNS name, so that the name of a machine fits. An empty text means none. */
+/** A zone name may be as long as a DNS name, so that a machine's name fits. Empty means no zone. */
 export const zoneName: Kind<string> = {
   label: 'text',
   parse(given, name) {
@@ -169,7 +169,7 @@ export function duration(leastMs: number, mostMs: number, read = parseGoDuration
   };
 }
 
-/** A number of milliseconds, or a duration: as etcd's two Raft intervals. */
+/** A number of milliseconds or a duration. It is used for etcd's two Raft intervals. */
 export function milliseconds(leastMs: number, mostMs: number): Kind<number> {
   const read = (given: string) => parseGoInteger(given) ?? parseGoDuration(given);
   return { ...duration(leastMs, mostMs, read), label: 'milliseconds' };
@@ -187,7 +187,7 @@ export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
   };
 }
 
-/** As in etcd, also in capital letters. raftkv has no messages of the level panic. */
+/** As in etcd, capital letters are accepted too. raftkv logs nothing at the level panic. */
 export const logLevel: Kind<'debug' | 'info' | 'warn' | 'error' | 'fatal'> = {
   label: 'debug|info|warn|error|panic|fatal',
   parse(given, name) {
@@ -210,7 +210,7 @@ export const optionalUrls: Kind<readonly HostPort[]> = {
   parse: (given, name) => (given === '' ? [] : parseUrls(name, given)),
 };
 
-/** An error becomes the value, because a member with data ignores the option. */
+/** A parse error is returned instead of thrown, because a member with data ignores the option. */
 export const initialCluster: Kind<readonly InitialMember[] | ConfigError> = {
   label: 'name=URL,name=URL,...',
   parse: (given, name) => valueOrConfigError(() => parseInitialCluster(given, name)),
@@ -234,8 +234,8 @@ export const cipherSuites: Kind<readonly string[]> = {
 };
 
 /**
- * The options of lumberjack, which etcd uses: MiB, days, and the number of old files to keep. 0:
- * all.
+ * The options of lumberjack, the library that etcd uses. `maxsize` is in MiB, `maxage` in days, and
+ * `maxbackups` is the number of old files to keep (0 keeps all).
  */
 const DEFAULT_ROTATION = {
   maxsize: 100,

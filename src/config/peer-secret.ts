@@ -72,7 +72,10 @@ export interface PeerPort extends SecretOptions {
   readonly peerTls: TlsPlan;
 }
 
-/** A URL at which anybody can act as a member, and what to do about it. Null if there is none. */
+/**
+ * Returns a peer URL at which anybody could act as a member, with the remedy, or null if there is
+ * none.
+ */
 export function unprotectedPeerUrl(
   { listenPeerUrls, peerTls, peerSecret, peerSecretFile, peerSecretOptional }: PeerPort,
   nameOf: NameOf,
@@ -112,7 +115,7 @@ export function peerSecretWarnings(port: PeerPort, nameOf: NameOf): string[] {
   return warnings;
 }
 
-/** The group may read the file: containers often get their secrets that way. */
+/** Group access is allowed, because containers often get their secrets that way. */
 function isReadableByOthers(path: string): boolean {
   try {
     return (modeOfOthers(statSync(path)) & 0o007) !== 0;

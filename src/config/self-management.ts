@@ -21,8 +21,8 @@ export interface ReplicaOptions {
 }
 
 /**
- * Parses an address to discover: `host:port`, or a URL. Without a scheme, it has that of the peer
- * URLs of this replica.
+ * Parses an address to discover: `host:port`, or a URL. An address without a scheme uses the scheme
+ * of this replica's peer URLs.
  *
  * @throws ConfigError
  */
@@ -56,7 +56,8 @@ export function withReplicaDefaults(
     ...values,
     listenPeerUrls,
     name: isGiven('name') ? values.name : derivedName,
-    // Not from the derived name: the host name of a container changes, and its volume stays.
+    // Do not use the derived name here, because a container's host name changes while its volume
+    // stays.
     dataDir: values.dataDir ?? `${values.name}.raftkv`,
   };
 }
@@ -69,7 +70,7 @@ function defaultListenUrl(values: OptionValues, addresses: readonly HostPort[]):
   return parseAddress('', address, hasTls);
 }
 
-/** @throws ConfigError if strangers could join, or no replica could */
+/** @throws ConfigError if an unauthenticated peer could join, or if no replica could join */
 export function selfManagementOf(
   values: OptionValues & PeerPort,
   nameOf: NameOf,

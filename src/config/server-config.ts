@@ -29,7 +29,7 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
   readonly dataDir: string;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly advertiseClientUrls: readonly HostPort[];
-  /** For a member without data. An error matters only to such a member. */
+  /** Used only by a member without data. A member with data ignores an error here. */
   readonly bootstrap: Bootstrap | ConfigError;
   /**
    * Null unless the cluster is self-managed. An advertised URL may then have a wildcard host, which
@@ -55,7 +55,7 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
   readonly peerTls: TlsPlan;
 }
 
-/** What only an embedded node can have. */
+/** The values that only an embedded node can set. */
 export interface ProgramValues {
   /** Instead of `peerSecretFile`. */
   readonly peerSecret?: string | undefined;
@@ -91,9 +91,9 @@ type AutoCompaction =
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 
 /**
- * What a member without data starts with: the members in `--initial-cluster`, and the ids that
- * follow from them and from the cluster token. A member with data ignores these options, as in
- * etcd.
+ * The starting point for a member without data. It consists of the members in `--initial-cluster`
+ * and the ids derived from them and the cluster token. As in etcd, a member with data ignores these
+ * options.
  */
 export interface Bootstrap {
   /** In ascending order of their ids. */
@@ -149,7 +149,7 @@ export function resolveConfig(
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,
     grpcKeepaliveIntervalMs: values.grpcKeepaliveIntervalMs || Infinity,
     grpcKeepaliveTimeoutMs: values.grpcKeepaliveTimeoutMs || Infinity,
-    // As in etcd, 0 means the default, and a shorter interval is raised.
+    // As in etcd, 0 means the default, and an interval below the minimum is raised to it.
     watchProgressNotifyIntervalMs: Math.max(
       MIN_PROGRESS_INTERVAL_MS,
       values.watchProgressNotifyIntervalMs ||
@@ -284,7 +284,7 @@ export function clientSideUrls(config: ServerConfig): HostPort[] {
   return [...config.listenClientUrls, ...config.listenMetricsUrls, ...config.listenClientHttpUrls];
 }
 
-/** For a member without data. @throws ConfigError */
+/** Returns the bootstrap settings, which a member without data needs. @throws ConfigError */
 export function requireBootstrap({ bootstrap }: Pick<ServerConfig, 'bootstrap'>): Bootstrap {
   if (bootstrap instanceof ConfigError) throw bootstrap;
   return bootstrap;
@@ -349,7 +349,10 @@ export function configWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   return warnings;
 }
 
-/** Advertised URLs that other machines cannot connect to: the usual mistake in a first cluster. */
+/**
+ * Warns about advertised URLs that other machines cannot reach, which is the most common mistake in
+ * a first cluster.
+ */
 function advertisedUrlWarnings(config: ServerConfig, nameOf: NameOf): string[] {
   const members = config.bootstrap instanceof ConfigError ? [] : config.bootstrap.members;
   const spansMachines = members

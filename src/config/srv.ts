@@ -28,14 +28,14 @@ export const systemResolver: Resolver = {
 };
 
 /**
- * `_etcd-server._tcp.example.com`, and with the name `blue` `_etcd-server-blue._tcp.example.com`,
- * as in etcd.
+ * Returns the SRV record name as in etcd, such as `_etcd-server._tcp.example.com`, or
+ * `_etcd-server-blue._tcp.example.com` if the name is `blue`.
  */
 export function srvName(service: string, name: string, domain: string): string {
   return `_${service}${name === '' ? '' : `-${name}`}._tcp.${domain}`;
 }
 
-/** In the notation of URLs. */
+/** Formats host and port as in a URL, with brackets around an IPv6 address. */
 export function targetAddress({ host, port }: SrvTarget): string {
   return `${host.includes(':') ? `[${host}]` : host}:${port}`;
 }

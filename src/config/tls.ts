@@ -31,7 +31,7 @@ export function withTlsDefaults<Values extends OptionValues>(
     certFile: cert,
     keyFile: key,
     clientCertAuth,
-    // This option alone would require certificates.
+    // Setting this option would require client certificates even without `clientCertAuth`.
     trustedCaFile: clientCertAuth ? ca : null,
     listenPeerUrls: secure(values.listenPeerUrls),
     peerCertFile: cert,
@@ -195,7 +195,9 @@ export function tlsWarnings(config: TlsOptions, nameOf: NameOf): string[] {
   ];
 }
 
-/** As in etcd, this is no error: the system may trust only the authorities of its owner. */
+/**
+ * As in etcd, this is only a warning, because the system may trust only its owner's authorities.
+ */
 function publicTrustWarnings(config: TlsOptions, nameOf: NameOf): string[] {
   const ports = [
     [config.clientTls, 'clientCertAuth', 'trustedCaFile'],
@@ -210,7 +212,10 @@ function publicTrustWarnings(config: TlsOptions, nameOf: NameOf): string[] {
     );
 }
 
-/** A member is expected to notice when a certificate or an authority is replaced. */
+/**
+ * Warns about systemd's copies of TLS files. Operators expect a member to notice when a certificate
+ * or authority is replaced, but a copy does not change.
+ */
 function copyWarnings({ clientTls, peerTls }: TlsOptions): string[] {
   const warnings = [clientTls, peerTls]
     .flatMap(({ cert, clientCert, ca }) => [cert, clientCert, ca])
@@ -223,16 +228,13 @@ function copyWarnings({ clientTls, peerTls }: TlsOptions): string[] {
   return [...new Set(warnings)];
 }
 
-/**
- * Without a list of allowed certificates, members accept only one that names the host of its
- * member.
- */
+/** Without an allow list, members accept a peer certificate only if it names that peer's host. */
 function peerCertificateWarnings(
   { peerTls, initialAdvertisePeerUrls }: TlsOptions,
   nameOf: NameOf,
 ): string[] {
   const { clientCert, requiresClientCertificate, allowed } = peerTls;
-  // A member that has data may have been started without the option, whose default is localhost.
+  // A member with data may have been started without this option, which then defaults to localhost.
   const hosts = initialAdvertisePeerUrls.flatMap(({ host, isSecure }) =>
     isSecure && !isLoopback(host) && !isWildcard(host) ? [host] : [],
   );

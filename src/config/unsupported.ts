@@ -94,7 +94,10 @@ const rejected = reasonsIn(REJECTED);
 
 export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...rejected.keys()];
 
-/** Whether the flag needs no value. Undefined: etcd has no such flag, or raftkv has it too. */
+/**
+ * Whether the flag needs no value. Returns undefined if etcd has no such flag or raftkv supports
+ * it.
+ */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
   if (RENAMED_FLAGS.has(name)) return true;
@@ -142,7 +145,10 @@ function reasonToIgnore(
   throw new ConfigError(`${place} is not supported by raftkv ${VERSION}: ${reason}; remove it`);
 }
 
-/** Leaves a list with only such suites to be rejected, because an empty one allows all suites. */
+/**
+ * A list that contains only obsolete suites is left unchanged and rejected later, because an empty
+ * list would allow all suites.
+ */
 function removeObsoleteSuites(given: Map<string, Given>): string[] {
   const { text = '', place = '' } = given.get('cipher-suites') ?? {};
   const suites = text === '' ? [] : splitList(text, place);

@@ -51,7 +51,7 @@ export function parseUrls(option: string, text: string): HostPort[] {
   return [...new Map(urls.map((at) => [at.url, at])).values()];
 }
 
-/** Whether it means all addresses of the machine. */
+/** Whether the host stands for all addresses of the machine. */
 export function isWildcard(host: string): boolean {
   return host === '0.0.0.0' || host === '::';
 }
@@ -76,7 +76,7 @@ export function urlsOf(places: readonly HostPort[]): string[] {
   return places.map(({ url }) => url);
 }
 
-/** Their order does not matter. */
+/** Whether two lists contain the same URLs, in any order. */
 export function hasSameUrls(one: readonly string[], other: readonly string[]): boolean {
   return one.toSorted().join() === other.toSorted().join();
 }

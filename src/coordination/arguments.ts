@@ -12,8 +12,8 @@ import { badArgument } from './errors.js';
 import type { Call } from './types.js';
 
 /*
- * Each public method checks its arguments before it sends a request. The rules of its options stand
- * beside their interface.
+ * Each public method checks its arguments before it sends a request. The validation rules for its
+ * options are defined next to the options interface.
  */
 
 /** @throws CoordinationError COORDINATION_BAD_ARGUMENT */
@@ -30,7 +30,7 @@ export function checkArgument(what: string, value: unknown, expected: Rule): voi
 
 export const CALL: Rules<Call> = { signal: is.signal, timeoutMs: is.number };
 
-/** A key, or an object with a key in its only property. */
+/** Returns a rule that accepts a key, or an object whose only property holds a key. */
 function keyOr(property: string): Rule {
   return rule(`a string, a Uint8Array or { ${property} }`, (value) => {
     if (isBytes(value)) return true;

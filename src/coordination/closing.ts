@@ -13,14 +13,15 @@ interface Held {
 /**
  * Closes a coordinator in three steps:
  *
- * 1. `begun` fires. Calls that wait end, and the signals of locks tell their owners to stop.
+ * 1. `begun` fires. Waiting calls end, and the signals of locks tell their owners to stop.
  * 2. The owners release their locks. Meanwhile leases are renewed, and reads and writes work.
  * 3. `ended` fires. All other calls end, and the remaining leases are revoked.
  *
- * Invariant: no lock is handed on before its owner has released it or the grace time has passed.
+ * Invariant: no lock passes to another client until its owner has released it or the grace period
+ * has ended.
  */
 export class Closing {
-  /** What step 3 closes: open leases, and the revocation of others. `close` must not reject. */
+  /** What step 3 waits for: open leases and revocations in flight. `close` must not reject. */
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
   readonly #ended = new AbortController();
@@ -44,7 +45,7 @@ export class Closing {
     return this.#ended.signal;
   }
 
-  /** Step 2 waits for `held` until `over` fires: it was released or lost. */
+  /** Makes step 2 wait for `held` until `over` fires, which means that it was released or lost. */
   waitFor(held: Held, over: AbortSignal): void {
     this.#held.add(held);
     onAbort(over, () => {
@@ -59,7 +60,7 @@ export class Closing {
     this.#begun.abort(reason);
     if (this.#held.size > 0 && this.graceMs > 0) await this.#untilReleased();
     this.#ended.abort(reason);
-    // Calls that end now can have leases to revoke.
+    // The calls that were just aborted may still have leases to revoke, so let them run first.
     await new Promise<void>((resolve) => this.clock.defer(resolve));
     while (this.open.size > 0) await Promise.all([...this.open].map((one) => one.close()));
   }
@@ -71,7 +72,7 @@ export class Closing {
       this.#changed.notifyAll();
     };
     void this.clock.sleep(this.graceMs, over.signal).then(giveUp);
-    // Without its client, the coordinator can neither renew nor hand on a lock.
+    // Stop waiting if the client closes, because locks can then be neither renewed nor released.
     const removeListener = onAbort(this.client.closed, giveUp);
     while (this.#held.size > 0 && !over.signal.aborted) await this.#changed.wait();
     removeListener();

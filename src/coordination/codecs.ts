@@ -14,12 +14,12 @@ import { isObject, problemWith, rule } from '../lib/options.js';
  * const lastRuns = coordinator.namespace('last-runs/', { codec: dates });
  * ```
  *
- * @typeParam Input what can be written, if that is more than `T`: fields with defaults are optional
+ * @typeParam Input the type that can be written. It is wider than `T` if fields have defaults
  */
 export interface Codec<T, Input = T> {
   /** Returns what is stored. A string is stored as UTF-8. Throws if `value` is invalid. */
   readonly encode: (value: Input) => string | Uint8Array;
-  /** Returns the value. Throws if the bytes are no `T`. */
+  /** Returns the value. Throws if the bytes do not encode a valid `T`. */
   readonly decode: (stored: Uint8Array) => T;
 }
 
@@ -119,7 +119,7 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
   if (!isSchema(schema)) throw new TypeError(problemWith('the schema', schema, SCHEMA) ?? '');
   return {
     encode(value) {
-      // A default can be the time or a random ID, so it must be stored.
+      // Store the schema's output, because a default can be the current time or a random ID.
       const stored = stringify(validate(schema, JSON.parse(stringify(value))));
       // Checks what readers will get: JSON turns a Date into a string, and NaN into null.
       validate(schema, JSON.parse(stored));
@@ -136,19 +136,19 @@ export const CODEC = rule('a codec, such as json(), or a Standard Schema', (valu
   return isSchema(value) || (typeof encode === 'function' && typeof decode === 'function');
 });
 
-/** A codec as those see it who only read. */
+/** The part of a codec that readers need. */
 export type Decoder<T> = Pick<Codec<T>, 'decode'>;
-/** A codec as those see it who only write. */
+/** The part of a codec that writers need. */
 export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
 
-/** A schema stands for `json(schema)`, also if it has `encode` and `decode`, as those of zod. */
+/** Treats a schema as `json(schema)`, even if it has `encode` and `decode` as zod schemas do. */
 export function toCodec<T, Input>(
   codec: Codec<T, Input> | StandardSchema<unknown, T>,
 ): Codec<T, Input> {
   return '~standard' in codec ? json(codec) : codec;
 }
 
-/** The schemas of ArkType are functions. */
+/** Also accepts functions, because ArkType schemas are functions. */
 function isSchema(value: unknown): value is StandardSchema<unknown, unknown> {
   return (isObject(value) || typeof value === 'function') && '~standard' in value;
 }

@@ -24,9 +24,15 @@ export interface Context {
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;
-  /** Ends operations, with COORDINATION_CLOSED: `closing.begun`, unless made by `untilClosed`. */
+  /**
+   * Aborts operations with COORDINATION_CLOSED. It is `closing.begun`, or `closing.ended` in a
+   * context from `untilClosed`.
+   */
   readonly signal: AbortSignal;
-  /** The end of the latest addition to each counter that has one in progress, by full key. */
+  /**
+   * For each counter with an addition in flight, a promise that resolves when its latest addition
+   * ends. Keyed by the counter's full key.
+   */
   readonly additions: Map<string, Promise<void>>;
   /** The leases that new records of `once` can share. */
   readonly recordLeases: Set<RecordLease>;
@@ -36,22 +42,22 @@ export interface Context {
 export interface RecordLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
-  /** Work that begins later gets another lease. */
+  /** The time until which the lease is shared. Work that begins later gets another lease. */
   readonly sharedUntil: number;
-  /** How often it was chosen for a record. */
+  /** The number of times that the lease was chosen for a record. */
   uses: number;
-  /** Revokes it. `closing.open` contains it until a record is sent or it is no longer shared. */
+  /** Revokes the lease. It stays in `closing.open` until a record is sent or sharing ends. */
   close(): Promise<void>;
 }
 
-/** A context whose operations continue while closing waits for work. */
+/** Returns a context whose operations continue during the grace period of `close()`. */
 export function untilClosed(context: Context): Context {
   return { ...context, signal: context.closing.ended };
 }
 
 /** One call of the application. Its requests share a timeout, and end when a signal fires. */
 export class Operation {
-  /** Fires with the first of the signals, and has its reason. */
+  /** Fires when the first of the operation's signals fires, with the same reason. */
   readonly signal: AbortSignal;
   readonly #context: Context;
   readonly #deadline: number;
@@ -96,7 +102,7 @@ export class Operation {
     return { ...this.request, isIdempotent: true };
   }
 
-  /** The error for the application: the reason of the signal that has fired, otherwise `thrown`. */
+  /** Returns the error for the application: the abort reason if a signal fired, else `thrown`. */
   errorFor(thrown: unknown): unknown {
     if (!this.signal.aborted) return thrown;
     const { reason } = this.signal as { readonly reason: unknown };
@@ -129,7 +135,7 @@ export async function run<T>(
   }
 }
 
-/** Gives `work` a signal that fires after `ms` with this error. */
+/** Runs `work` with a signal that fires after `ms`. The abort reason is the result of `error`. */
 export async function within<T>(
   { clock, deadlines }: Context,
   ms: number,
@@ -147,9 +153,9 @@ export async function within<T>(
 }
 
 /**
- * An iterable over the values of `body`, which starts with the iteration. Throws the reason of the
- * caller's signal. Ends when the coordinator is closed, and with `return()`, also if `body` is
- * waiting.
+ * Returns an iterable over the values of `body`, which starts when the iteration starts. The
+ * iteration throws the reason of the caller's signal if that fires. It ends when the coordinator is
+ * closed or `return()` is called, even while `body` is waiting.
  */
 export function iterate<T>(
   context: Context,
@@ -183,7 +189,7 @@ export function iterate<T>(
   };
 }
 
-/** The lease does not exist (any more). */
+/** Whether the error says that the lease does not exist. */
 export function isLeaseNotFound(thrown: unknown): boolean {
   return hasReason(thrown, 'LEASE_NOT_FOUND');
 }

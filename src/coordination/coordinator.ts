@@ -91,7 +91,7 @@ export const COORDINATOR: Rules<CoordinatorOptions> = {
 
 /** The options of {@link createCoordinator}. */
 export interface CreateCoordinatorOptions extends CoordinatorOptions {
-  /** Sends the requests. Closing it closes the coordinator, without a grace time. */
+  /** The client that sends the requests. Closing it closes the coordinator with no grace period. */
   readonly client: Client;
   /** Closing the coordinator closes the client too. Default: false. */
   readonly ownsClient?: boolean;
@@ -162,8 +162,8 @@ function below(context: Context, prefix: string): Context {
 }
 
 /**
- * Keys, locks, elections and other recipes. The same over the network (`connect`) and for an
- * embedded member (`startNode`).
+ * Provides keys, locks, elections and other recipes. It works the same way over the network
+ * (`connect`) and for an embedded member (`startNode`).
  *
  * Every call can fail with a {@link ClientError}, if the cluster does not answer or refuses the
  * request, and with a {@link CoordinationError}: `COORDINATION_BAD_ARGUMENT` for an unknown option,
@@ -176,7 +176,7 @@ function below(context: Context, prefix: string): Context {
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
   /** For calls that wait, or start work that continues. They end when closing begins. */
   readonly #context: Context;
-  /** For reads and writes, which work can use while closing waits for it. */
+  /** For reads and writes, which remain available during the grace period of `close()`. */
   readonly #keys: Context;
   readonly #codec: Codec<T, Input>;
   readonly #close: () => Promise<void>;
@@ -239,7 +239,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return put(this.#keys, this.#codec, key, value, options);
   }
 
-  /** Deletes a key, or with `{ prefix }` all keys with that prefix. A missing key is no error. */
+  /**
+   * Deletes a key, or with `{ prefix }` all keys with that prefix. A missing key is not an error.
+   */
   delete(key: Key | Prefix, call?: Call): Promise<DeleteResult> {
     return remove(this.#keys, key, call);
   }
@@ -266,7 +268,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Executes `then` if all comparisons of `if` are true, and otherwise `else`, atomically. A false
-   * comparison is no error: see `succeeded` of the result.
+   * comparison is not an error; check `succeeded` of the result.
    *
    * @throws {@link CoordinationError} `COORDINATION_LEASE_LOST` if the lease of a put has ended
    * @example
@@ -281,14 +283,14 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return txn(this.#keys, this.#codec, transaction, call);
   }
 
-  /** The counter in this key. */
+  /** Returns the counter that is stored in this key. */
   counter(key: string): Counter {
     return new Counter(this.#keys, key);
   }
 
   /**
    * Watches all keys with a prefix, or with `{ key }` one key. Each change arrives once and in
-   * order, also when members fail. The watch starts with the iteration. It ends when the loop is
+   * order, even when members fail. The watch starts with the iteration. It ends when the loop is
    * left or the coordinator is closed, and throws the reason of its signal.
    *
    * @example
@@ -303,10 +305,11 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Keeps a copy of all keys with a prefix in memory. Resolves when it has the existing keys.
-   * {@link LiveMap.isStale} tells whether it is cut off or behind.
+   * Keeps a copy of all keys with a prefix in memory. Resolves when the existing keys are loaded.
+   * {@link LiveMap.isStale} tells whether the copy is disconnected or lags behind.
    *
-   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if that takes longer than `timeoutMs`
+   * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` if loading takes longer than
+   *   `timeoutMs`
    * @example
    * ```ts
    * const flags = await coordinator.namespace('flags/', { codec: json<boolean>() }).mirror('');
@@ -386,8 +389,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    *
    * Only work that has returned counts as done. If it throws, this call rejects with its error. If
    * it throws or its process dies, a waiting or later call runs it again, so `work` must tolerate
-   * the remains of an earlier attempt. Work that stops early must throw. For work that must be
-   * completed although no call waits, use {@link Coordinator.job}.
+   * the partial results of an earlier attempt. Work that stops early must throw. For work that must
+   * be completed even if no call is waiting, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
@@ -407,8 +410,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Runs `work` for each tick of a schedule on one of the replicas that call this with the same
-   * name: one tick at a time, the oldest first, and also the ticks that an outage has missed. If
-   * `work` throws, times out or its process dies, it runs again, up to `maxAttempts` times.
+   * name. Ticks run one at a time, oldest first, including ticks that were missed during an outage.
+   * If `work` throws, times out or its process dies, it runs again, up to `maxAttempts` times.
    *
    * @param schedule returns the first tick after a time
    * @example
@@ -425,7 +428,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Spreads items evenly over the replicas that call this with the same name, and runs `work` for
    * each item that this replica owns. An item has at most one owner. When it must move, its signal
    * fires, and the next owner begins after `work` has ended. Work that throws runs again after a
-   * pause. Work that returns keeps its item.
+   * backoff. Work that returns keeps its item.
    *
    * @param items at most 20,000 strings. {@link Assignment.update} replaces them
    * @example
@@ -443,11 +446,11 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Who holds the lock, leads the election, or runs the work of `once` with this name. For a
-   * semaphore, the oldest owner. `<name>/<tick>` is a run of a job, `<name>/<item>` an item of
-   * `assign`.
+   * Returns the client that holds the lock, leads the election, or runs the work of `once` with
+   * this name. For a semaphore, it returns the oldest owner. Use `<name>/<tick>` for a run of a job
+   * and `<name>/<item>` for an item of `assign`.
    *
-   * @returns `undefined` if nobody does
+   * @returns `undefined` if there is no holder
    * @example
    * ```ts
    * const holder = await coordinator.holder('locks/invoices');
@@ -461,7 +464,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return run(context, call, async (operation) => {
       let holder = await lockHolder(context, operation, anyLockOf(name));
       holder ??= await claimHolder(context, operation, name);
-      // Names and items can both contain slashes.
+      // Try each slash as the separator, because both names and items can contain slashes.
       for (const { index } of name.matchAll(/\//g)) {
         const [recipe, part] = [name.slice(0, index), name.slice(index + 1)];
         holder ??= await labelledHolder(context, operation, itemKey(recipe, part));
@@ -472,12 +475,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Campaigns and runs `work` while it leads. After a loss, waits up to ten seconds until `work`
-   * has ended, ignores its result, and campaigns again.
+   * Campaigns for leadership and runs `work` while this client leads. If the leadership is lost, it
+   * waits up to ten seconds for `work` to end, ignores its result, and campaigns again.
    *
-   * Ends like `work` if that ends while it leads. When `options.signal` fires or the coordinator is
-   * closed, it aborts `term.signal`, waits for `work`, resigns and resolves. Then it rejects only
-   * if `work` throws an error that is not caused by the abort.
+   * If `work` ends while this client leads, the call resolves or rejects as `work` did. When
+   * `options.signal` fires or the coordinator is closed, it aborts `term.signal`, waits for `work`,
+   * resigns and resolves. Then it rejects only if `work` throws an error that is not caused by the
+   * abort.
    *
    * @example
    * ```ts
@@ -493,8 +497,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * The current leader and each change, or `undefined` without a leader. Can skip values, but never
-   * the latest. Ends like {@link Coordinator.watch}.
+   * Yields the current leader and then each change, or `undefined` while there is no leader. It can
+   * skip intermediate values, but never the latest. It ends like {@link Coordinator.watch}.
    */
   leader(name: string, options?: Cancellable): AsyncIterable<ElectedLeader | undefined> {
     return leader(this.#context, name, options);
@@ -510,12 +514,12 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return new ReadWriteLock(this.#context, name);
   }
 
-  /** The barrier in this key. */
+  /** Returns the barrier that is stored in this key. */
   barrier(key: string): Barrier {
     return new Barrier(this.#context, key);
   }
 
-  /** The queue in the keys below `<name>/`. Its items are values of this namespace. */
+  /** Returns the queue that is stored below `<name>/`. Its items use this namespace's codec. */
   queue(name: string): Queue<T, Input> {
     return new Queue(this.#context, this.#codec, name);
   }
@@ -557,7 +561,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
       : new Coordinator(context, toCodec(options.codec), close);
   }
 
-  /** The cluster as one member sees it. Also works without a leader. */
+  /** Returns the cluster status as one member sees it. It works even without a leader. */
   async status(call: Call = {}): Promise<ClusterStatus> {
     checkOptions('status', call, CALL);
     const { client } = this.#keys;
@@ -580,11 +584,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Ends watches and waiting calls, and aborts the signals of locks, terms, claims and items. Then
-   * waits up to `closeGraceMs` until their work has ended and the locks are released; the work can
-   * still read and write keys. Finally revokes all leases, which takes at most two seconds.
+   * Closes the coordinator gracefully. It ends watches and waiting calls, and aborts the signals of
+   * locks, terms, claims and items. Then it waits up to `closeGraceMs` until their work has ended
+   * and the locks are released; the work can still read and write keys. Finally it revokes all
+   * leases, which takes at most two seconds.
    *
-   * Never rejects, and can be called twice. Do not await it inside of `work`, which it waits for.
+   * Never rejects, and can be called twice. Do not await it inside `work`, because it waits for
+   * `work`.
    */
   close(): Promise<void> {
     return this.#close();

@@ -35,7 +35,7 @@ export class CoordinationError extends RaftkvError {
   readonly retryable: boolean;
   /** The write may have been applied despite the error: read before you write again. */
   readonly maybeApplied: boolean;
-  /** For a timeout of a lock or of `once`: who holds it, if the cluster could tell. */
+  /** After a lock or `once` timed out: the current holder, if it could be determined. */
   declare readonly holder?: Holder;
 
   /** @internal */
@@ -57,7 +57,7 @@ export class CoordinationError extends RaftkvError {
   }
 }
 
-/** @param maybeApplied a write had been sent */
+/** @param maybeApplied whether a write had already been sent */
 export function closed(maybeApplied = false): CoordinationError {
   return new CoordinationError('COORDINATION_CLOSED', 'the coordinator is closed', {
     maybeApplied,

@@ -1,4 +1,4 @@
-/** What `raftkv` and `raftkv/client` both export: the coordinator's types, codecs and error. */
+/** The exports that `raftkv` and `raftkv/client` share: coordinator types, codecs and error. */
 export type { ConsoleLogger, Logger } from '../lib/logger.js';
 export type { CallMessage, LeaseMessage, LockMessage } from '../lib/diagnostics.js';
 export {

@@ -34,9 +34,9 @@ const READ: Rules<ReadOptions> = { serializable: is.boolean, revision: is.intege
 
 /** The options of {@link Coordinator.list}. `timeoutMs` applies to each page. */
 export interface ListOptions extends ReadOptions {
-  /** The largest number of keys per request. Default: 1000. */
+  /** The maximum number of keys per request. Default: 1000. */
   readonly pageSize?: number | undefined;
-  /** The largest number of keys in all. Default: no limit. */
+  /** The maximum number of keys in total. Default: no limit. */
   readonly limit?: number | undefined;
   /** The order of the keys, by their bytes. Default: `ascending`. */
   readonly order?: 'ascending' | 'descending' | undefined;
@@ -56,7 +56,7 @@ export interface PutOptions extends Call {
    * minimum of 2 seconds by default.
    */
   readonly ttlMs?: number | undefined;
-  /** The key is deleted when this lease ends. Not together with `ttlMs`. */
+  /** The key is deleted when this lease ends. Cannot be combined with `ttlMs`. */
   readonly lease?: Lease | undefined;
   /**
    * Writes only if the key has this revision; 0 means that it does not exist. `undefined` is an
@@ -147,7 +147,7 @@ async function toArray<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
   return all;
 }
 
-/** Reads all pages at the same revision: the requested one, or that of the first page. */
+/** Reads all pages at one revision: the requested revision, or else the first page's. */
 async function* readAll<Item>(
   context: Context,
   prefix: Key,
@@ -158,7 +158,7 @@ async function* readAll<Item>(
   const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false } = options;
   if (limit <= 0) return;
   const { key, rangeEnd } = prefixRange(prefix);
-  // NONE is ascending, without sorting.
+  // NONE returns keys in ascending order without the cost of sorting.
   const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';
   const range = { rangeEnd, revision, serializable, keysOnly, limit, sortOrder } as const;
   const operation = new Operation(context, options);
@@ -253,8 +253,8 @@ export async function update<T, Input>(
 }
 
 /**
- * Compares and swaps until no other client has written in between. The key keeps its lease. Errors
- * with `maybeApplied` are not retried, because `change` could be applied twice.
+ * Repeats a compare-and-swap until no other client has written in between. The key keeps its lease.
+ * Errors with `maybeApplied` are not retried, because `change` could be applied twice.
  */
 export async function swap<T, Input>(
   { client }: Context,

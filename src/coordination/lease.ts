@@ -12,9 +12,9 @@ import { type CoordinationError, leaseLost } from './errors.js';
 const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
 const RENEWAL_FRACTION = 1 / 3;
-/** The pause after a renewal that the client could not repeat. */
+/** The delay before the next attempt after a renewal failed and the client did not retry it. */
 const RETRY_PAUSE_MS = 100;
-/** The longest time for revoking a lease. */
+/** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 
 /** The TTL of locks, elections and registrations. */
@@ -24,7 +24,7 @@ export const DEFAULT_TTL_MS = 10_000;
 export class Lease implements AsyncDisposable {
   /** 16 hexadecimal digits. */
   readonly id: string;
-  /** The same ID as the etcd API takes it. */
+  /** The same ID in the form that the etcd API takes. */
   readonly leaseId: bigint;
   readonly #context: Context;
   readonly #name: string | undefined;
@@ -57,7 +57,7 @@ export class Lease implements AsyncDisposable {
 
   /**
    * @param ttlMs rounded up to seconds, and to the server's minimum
-   * @param name what the lease is for, for the log
+   * @param name the purpose of the lease, which appears in log messages
    * @internal
    */
   static async grant(
@@ -86,8 +86,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Fires when the lease is lost, and before it can expire if it was not renewed. Reason:
-   * COORDINATION_LEASE_LOST.
+   * Fires with COORDINATION_LEASE_LOST when the lease is lost. If renewals fail, it fires before
+   * the lease can expire on the server.
    */
   get signal(): AbortSignal {
     if (this.#context.clock.now() >= this.deadline) this.onDeadline();
@@ -103,8 +103,8 @@ export class Lease implements AsyncDisposable {
   }
 
   /**
-   * Revokes the lease, which deletes its keys. Takes at most two seconds and never rejects:
-   * otherwise the lease expires.
+   * Revokes the lease, which deletes its keys. Takes at most two seconds and never rejects. If the
+   * revocation fails, the lease expires after its TTL.
    */
   close(): Promise<void> {
     return (this.#end ??= this.#close());
@@ -148,8 +148,8 @@ export class Lease implements AsyncDisposable {
 
   async #close(): Promise<void> {
     const wasLost = this.signal.aborted;
-    // Sent before the listeners of the signal run: another client may be waiting for the keys of
-    // this lease.
+    // Send the revocation before the signal's listeners run, because another client may be waiting
+    // for the keys of this lease.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
     if (!wasLost) this.#abort(leaseLost(`lease ${this.id} was closed`));
     // Do not wait after a loss, because the cluster may be unavailable.
@@ -195,7 +195,10 @@ export function leaseIdOf(lease: Lease | undefined): bigint {
   return lease?.leaseId ?? 0n;
 }
 
-/** A write fails with the same code whether the client or the server notices the lost lease. */
+/**
+ * Converts the server's "lease not found" to COORDINATION_LEASE_LOST, so that a write fails with
+ * the same code whether the client or the server notices the loss.
+ */
 export function rethrowAsLost(thrown: unknown): never {
   throw isLeaseNotFound(thrown)
     ? leaseLost('the lease has run out or was revoked', thrown)
@@ -215,7 +218,10 @@ export async function grantOnce(
   return (await context.client.leaseGrant(secondsOf(ttlMs), 0n, operation.repeatable)).ID;
 }
 
-/** Never rejects: otherwise the lease expires. The coordinator waits for this when it is closed. */
+/**
+ * Revokes a lease. Never rejects, because a lease that cannot be revoked expires anyway. Closing
+ * the coordinator waits for the revocation.
+ */
 export function revoke({ client, closing: { open } }: Context, leaseId: bigint): Promise<void> {
   const call = { timeoutMs: REVOKE_TIMEOUT_MS, isIdempotent: true, waitForReady: true };
   const end = (): void => void open.delete(revocation);

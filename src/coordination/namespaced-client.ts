@@ -19,7 +19,7 @@ interface Range {
   readonly rangeEnd?: string | undefined;
 }
 
-/** The fields of the responses of KV that contain keys. */
+/** The fields of KV responses that contain keys. */
 interface WithKeys {
   readonly kvs?: readonly KeyValue[];
   readonly prevKv?: KeyValue | undefined;
@@ -28,8 +28,8 @@ interface WithKeys {
 }
 
 /**
- * A client for the keys below a prefix, as clientv3/namespace: adds it to requests and removes it
- * from responses.
+ * A client for the keys below a prefix, like clientv3/namespace. It adds the prefix to requests and
+ * removes it from responses.
  */
 export class NamespacedClient extends Client {
   readonly #prefix: string;
@@ -92,7 +92,7 @@ export class NamespacedClient extends Client {
     };
   }
 
-  /** A range without an upper bound ends with the namespace. */
+  /** Adds the prefix to a range. An unbounded range ends at the end of the namespace. */
   #range<T extends Range>(range: T): T {
     const { key = '', rangeEnd = '' } = range;
     const end =

@@ -94,7 +94,7 @@ export interface OperationResult<T> {
   readonly deleted: number;
 }
 
-// `if: undefined` would write without a condition.
+// Reject `if: undefined`, because it would write without a condition.
 const TRANSACTION: Rules<Transaction<unknown>> = {
   if: is.defined(is.array),
   then: is.array,
@@ -129,7 +129,8 @@ export async function txn<T, Input>(
   checkOptions('a transaction', transaction, TRANSACTION);
   checkOptions('txn', call, CALL);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
-  // Without an operation a transaction is serializable, and a member could compare old keys.
+  // A transaction without operations is serializable, so a member could compare stale keys. Adding
+  // a read makes it linearizable.
   const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
     compare: comparisons.map((one) => toCompare(one, codec)),

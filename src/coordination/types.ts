@@ -16,8 +16,8 @@ export interface Cancellable {
 /** The options of every call. An unknown option is the error `COORDINATION_BAD_ARGUMENT`. */
 export interface Call extends Cancellable {
   /**
-   * The longest time for the requests of the call, in milliseconds. Default: `defaultTimeoutMs` of
-   * the coordinator.
+   * The timeout for all requests of the call, in milliseconds. Default: the coordinator's
+   * `defaultTimeoutMs`.
    */
   readonly timeoutMs?: number | undefined;
 }
@@ -39,8 +39,9 @@ export interface Entry<T> {
 }
 
 /**
- * Who holds a lock, leads an election, or runs the work of `once`. `host`, `pid` and `since` are
- * what the holder says about itself. They are absent if it is another program, such as etcdctl.
+ * The client that holds a lock, leads an election, or runs the work of `once`. `host`, `pid` and
+ * `since` are reported by the holder itself. They are absent if it is another program, such as
+ * etcdctl.
  */
 export interface Holder {
   /** Its fencing token. */
@@ -59,13 +60,13 @@ export interface Holder {
 export interface ClusterStatus {
   /** The ID of the cluster. */
   readonly clusterId: string;
-  /** The ID of the leader. Null: the member knows none. */
+  /** The ID of the leader, or null if the member knows no leader. */
   readonly leader: string | null;
   /** The Raft term. */
   readonly term: number;
   /** The latest revision that the member has applied. */
   readonly revision: number;
-  /** All members, also those that do not run. */
+  /** All members, including members that are not running. */
   readonly members: readonly MemberInfo[];
 }
 

@@ -49,7 +49,7 @@ export function toEntry<T>(kv: KeyValue, codec: Decoder<T>): Entry<T> {
 /** A key or a range of keys. */
 export interface KeySelector {
   readonly key: Bytes;
-  /** Absent: only `key`. */
+  /** If absent, only `key` is selected. */
   readonly rangeEnd?: Bytes;
 }
 
@@ -69,7 +69,7 @@ export function keyText(key: Key): string {
   return typeof key === 'string' ? key : Buffer.from(key).toString('utf8');
 }
 
-/** True if `key` has this create revision. 0: the key does not exist. */
+/** Returns a comparison that holds if `key` has this create revision. 0 means that it is absent. */
 export function isCreatedAt(key: Bytes, revision: number) {
   return compare(key, 'createRevision', '=', revision);
 }

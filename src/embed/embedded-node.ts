@@ -47,8 +47,8 @@ export interface NodeEvents {
 export interface AsUser {
   /**
    * Limits calls to the permissions of this user, while authentication is enabled. Without the
-   * property: all permissions. `undefined` and the empty string are errors, so that a missing name
-   * never grants everything.
+   * property, calls have all permissions. `undefined` and the empty string are errors, so that a
+   * missing name never grants everything.
    */
   readonly user?: string;
 }
@@ -64,7 +64,7 @@ export interface ReadyOptions {
 /** The options of {@link EmbeddedNode.repair}. */
 export interface RepairOptions {
   /**
-   * Decides whether to repair, for example by showing the plan to a person. Required, because a
+   * Decides whether to repair, for example by showing the plan to an operator. Required, because a
    * repair can lose acknowledged writes.
    */
   readonly confirm: (plan: RepairPlan) => boolean | Promise<boolean>;
@@ -76,7 +76,10 @@ const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
 const READY_TIMEOUT_MS = 30_000;
 const METRICS_TIMEOUT_MS = 5_000;
-/** How long a call waits for a takeover, unless its own timeout is shorter. */
+/**
+ * How long a call waits for another process to take the member over, unless the call's own timeout
+ * is shorter.
+ */
 const TAKEOVER_TIMEOUT_MS = 60_000;
 
 /**
@@ -108,7 +111,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
     this.#leader = leaderOf(link.state.status);
-    // Events are emitted in a turn of their own, so that an error in a listener affects no call.
+    // Events are emitted in a separate event loop turn, so that a listener's error affects no call.
     link.on('change', () => this.#onChange());
     link.on('membership', (change) => setImmediate(() => this.emit('membership', change)));
     link.on('failed', (error) => this.#onFailed(error));
@@ -164,9 +167,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Creates a coordinator for locks, leases, elections, watches and keys. Create one and share it:
-   * each stays in memory until it or the node is closed. It renews its leases in the calling
-   * thread: an application that hangs loses its locks.
+   * Creates a coordinator for locks, leases, elections, watches and keys. Create one and share it,
+   * because each coordinator stays in memory until it or the node is closed. It renews its leases
+   * in the calling thread, so an application that hangs loses its locks.
    *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
@@ -228,13 +231,14 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * Repairs a cluster that has lost its majority for good, as `raftkv repair` does: this member
-   * becomes a new cluster with the data that it has. Call it only when a person has decided so.
-   * Voters that do not answer may only be cut off, and all that they have accepted is then lost.
+   * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does: this member
+   * becomes a new cluster with the data that it has. Call it only when an operator has decided to
+   * repair. Voters that do not answer may merely be partitioned, and everything that they have
+   * accepted is then lost.
    *
    * @returns whether `confirm` has agreed. The node is then ready
    * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
-   *   member has later data or repairs; the errors of {@link ready}; ClientError
+   *   member has newer data or is running a repair; the errors of {@link ready}; ClientError
    */
   async repair(options: RepairOptions): Promise<boolean> {
     checkOptions('repair', options, { confirm: is.anything });
@@ -370,9 +374,9 @@ function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omi
  * await coordinator.put('greeting', 'hello');
  * await node.close();
  * ```
- * @throws ConfigError, also if the member of the directory runs with other options; an error with
- *   the code LISTEN_FAILED or STORAGE_...; NodeError NODE_NOT_READY if the process with the member
- *   does not answer for 15 seconds; or the reason of `signal`
+ * @throws ConfigError, including when the directory's member already runs with different options;
+ *   an error with the code LISTEN_FAILED or STORAGE_...; NodeError NODE_NOT_READY if the process
+ *   with the member does not answer for 15 seconds; or the reason of `signal`
  */
 export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
   const { logger: output = warningLogger(), signal, ...given } = options;

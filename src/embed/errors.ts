@@ -25,7 +25,7 @@ export class NodeError extends RaftkvError {
 
   /** @internal */
   constructor(
-    /** What has happened. Unlike the message, it is stable. */
+    /** The kind of the error. Unlike the message, it is stable across releases. */
     readonly code: NodeErrorCode,
     message: string,
     options?: ErrorOptions,
@@ -35,13 +35,15 @@ export class NodeError extends RaftkvError {
   }
 }
 
-/** An error as plain data. A message to another thread would lose its class and its code. */
+/**
+ * An error as plain data, because an Error loses its class and code when sent to another thread.
+ */
 export interface PackedError {
   readonly name: string;
   readonly message: string;
   readonly stack: string | undefined;
   readonly isRaftkvError: boolean;
-  /** Its own properties with simple values, such as `code` and `path`. */
+  /** The error's own properties that have primitive values, such as `code` and `path`. */
   readonly properties: Record<string, unknown>;
   readonly cause: PackedError | undefined;
 }
@@ -65,7 +67,7 @@ export function packError(thrown: unknown, causes = MAX_CAUSES): PackedError {
   };
 }
 
-/** The error is an instance of the original class if the package exports that class. */
+/** Rebuilds an error. It is an instance of the original class if the package exports that class. */
 export function unpackError(packed: PackedError): Error {
   const { name, message, stack, isRaftkvError, properties, cause } = packed;
   const error = new Error(message, cause && { cause: unpackError(cause) });

@@ -2,11 +2,13 @@ import { ENDLESS, type Slice } from '../admission/turn-scheduler.js';
 import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 
-/** The lengths of the frame and of its head, and the id of the call. */
+/** The size of the frame prefix: the frame length, the head length and the call id. */
 const PREFIX_BYTES = 4 + 4 + 6;
 /** Frames are collected up to this size, and written with one system call. */
 const CHUNK_BYTES = 64 * 1024;
-/** A sender should wait when it has sent this much in one turn, or when this much is unread. */
+/**
+ * A sender should wait after sending this much in one event loop turn, or when this much is unread.
+ */
 const WINDOW_BYTES = 256 * 1024;
 const EMPTY = Buffer.alloc(0);
 
@@ -25,9 +27,9 @@ export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
 export interface FrameSocketListener<Head> {
   /** @param body a copy, which the listener may keep */
   onFrame(id: number, head: Head | null, body: Buffer): void;
-  /** Calls `read` until it returns false, now or in later turns. By default: at once. */
+  /** Must call `read` until it returns false, now or in later turns. Default: reads at once. */
   schedule?(read: (slice: Slice) => boolean): void;
-  /** `isFull` has become false. */
+  /** Called when `isFull` has become false. */
   onDrain?(): void;
   onClose(): void;
 }
@@ -46,7 +48,7 @@ export class FrameSocket<Sent, Received> {
   #end = 0;
   #isFlushDue = false;
   #windowBytes = 0;
-  /** Input that was not delivered, and how many bytes its first frame lacks. */
+  /** Input that was not delivered yet, and the number of bytes missing from its first frame. */
   #input: Buffer[] = [];
   #missingBytes = 0;
   #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
@@ -68,7 +70,7 @@ export class FrameSocket<Sent, Received> {
     return this.#windowBytes >= WINDOW_BYTES;
   }
 
-  /** The bytes that wait in this process because the other side does not read. */
+  /** The number of bytes queued in this process because the other side is not reading. */
   get queuedBytes(): number {
     return this.#socket.writableLength;
   }
@@ -116,7 +118,7 @@ export class FrameSocket<Sent, Received> {
   }
 
   #openWindow(): void {
-    // Not before the end of the turn: a busy stream must not keep the event loop to itself.
+    // Wait for the end of the turn, so that a busy stream cannot monopolize the event loop.
     if (this.#isFlushDue || !this.#socket.writable) return;
     const wasFull = this.isFull;
     this.#windowBytes = 0;
@@ -167,7 +169,7 @@ export class FrameSocket<Sent, Received> {
     const bodyAt = headAt + input.readUInt32LE(start + 4);
     const head =
       bodyAt === headAt ? null : (JSON.parse(input.toString('utf8', headAt, bodyAt)) as Received);
-    // A view would keep the whole chunk in memory.
+    // Copy the body, because a view would keep the whole chunk in memory.
     const body = Buffer.allocUnsafe(end - bodyAt);
     input.copy(body, 0, bodyAt, end);
     this.#listener.onFrame(input.readUIntLE(start + 8, 6), head, body);

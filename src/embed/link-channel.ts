@@ -17,11 +17,11 @@ import type { MemberConnection, Receiver } from './member-connection.js';
 export interface Link {
   /** Null while the member accepts no calls. */
   readonly connection: MemberConnection | null;
-  /** Why `connection` is null for the time being. */
+  /** Why `connection` is currently null. */
   readonly obstacle?: string;
   /** The link will not connect again. */
   readonly isOver: boolean;
-  /** Resolves when `isDone` holds, the time is over, `signal` fires, or the link is over. */
+  /** Resolves when `isDone` holds, the timeout expires, `signal` fires, or the link ends. */
   until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void>;
 }
 
@@ -29,7 +29,7 @@ export interface LinkChannelOptions {
   /** The name of the member in errors. */
   readonly endpoint: string;
   readonly clock: Clock;
-  /** Undefined: all permissions. */
+  /** The user whose permissions apply. If undefined, calls have all permissions. */
   readonly user?: string | undefined;
   readonly onClosed?: () => void;
 }
@@ -54,7 +54,7 @@ export class LinkChannel implements Channel {
     return !this.#isClosed && this.#link.connection !== null;
   }
 
-  /** Waits while another process takes the member over, or is suspended with it. */
+  /** Waits while another process takes the member over, or the member's process is suspended. */
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (!this.isConnected) {
       const over = new AbortController();
@@ -92,7 +92,7 @@ export class LinkChannel implements Channel {
     this.#options.onClosed?.();
   }
 
-  /** @param request of a unary call */
+  /** @param request the request of a unary call, or undefined for a stream */
   #start(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): OpenCall {
     const connection = this.#requireConnection(call.signal);
     if (connection.isOverloaded) throw errorOf(TOO_MANY_REQUESTS);
@@ -172,7 +172,7 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
     this.connection.cancel(this.#id);
   }
 
-  /** Ends the call before the member does. */
+  /** Ends the call with `status` without waiting for the member. */
   cutOff(status: CallStatus): void {
     this.connection.cancel(this.#id);
     this.onEnd(status);

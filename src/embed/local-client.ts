@@ -27,7 +27,7 @@ export function localClient(dataDir: string, options: ClusterClientOptions): Clu
 }
 
 /**
- * Connects whenever a call needs the member, so watches and locks outlast a restart of the
+ * Connects whenever a call needs the member, so watches and locks survive a restart of the
  * application. Unlike the link of a node, it never starts a member.
  */
 class LocalLink implements Link {
@@ -43,7 +43,9 @@ class LocalLink implements Link {
     return this.#connection?.acceptsCalls ? this.#connection : null;
   }
 
-  /** Also resolves if nobody listens, just as a refused connection fails at once. */
+  /**
+   * Also resolves at once if no member is listening, just as a refused connection fails at once.
+   */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     const deadline = this.clock.now() + timeoutMs;
     if (this.#connection === null) {
@@ -82,8 +84,8 @@ export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
 }
 
 /**
- * The directory of the only member without `dataDir` that this user runs.
- * @throws ConfigError if there is none, or several
+ * Returns the directory of the only member without `dataDir` that this user runs.
+ * @throws ConfigError if there is no such member, or more than one
  */
 export async function findTemporaryMember(): Promise<string> {
   const parent = temporaryDirectories();

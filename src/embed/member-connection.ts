@@ -8,13 +8,16 @@ import { type CallHead, type MemberHead, NO_CALL, type NodeHead } from './protoc
 /** The status of the open calls when the connection ends. A write may have been applied. */
 const DISCONNECTED: CallStatus = { code: Status.UNAVAILABLE, message: EtcdError.stopped };
 
-/** The member does not read requests any more: its process is suspended, or it hangs. */
+/**
+ * A queue above this size means that the member has stopped reading requests, because its process
+ * is suspended or hangs.
+ */
 const MAX_QUEUED_BYTES = 256 * 1024 * 1024;
 
 /** Receives the responses of a call. */
 export interface Receiver {
   readonly isUnary: boolean;
-  /** The response of a unary call ends it. */
+  /** Receives a response. A unary call ends with its response. */
   onMessage(message: Buffer): void;
   onEnd(status: CallStatus | null): void;
 }
@@ -30,7 +33,7 @@ export class MemberConnection {
   readonly #onNotice: (notice: Notice) => void;
   #lastId = NO_CALL;
   #unaryCalls = 0;
-  /** `draining`: the member wants to stop, and waits for the end of the unary calls. */
+  /** In the `draining` phase, the member wants to stop and waits for unary calls to end. */
   #phase: 'starting' | 'open' | 'draining' | 'over' = 'starting';
 
   constructor(socket: ByteSocket, clock: Clock, onNotice: (notice: Notice) => void) {
@@ -74,7 +77,7 @@ export class MemberConnection {
     this.#frames.send(id, { kind: 'halfClose' });
   }
 
-  /** The receiver is not called afterwards. */
+  /** Cancels a call. Its receiver is not called afterwards. */
   cancel(id: number): void {
     if (this.#remove(id)) this.#frames.send(id, { kind: 'cancel' });
   }

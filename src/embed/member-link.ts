@@ -15,9 +15,9 @@ import { type MemberState, PROTOCOL_VERSION, STATE_INTERVAL_MS } from './protoco
 import { requireSameOptions } from './same-options.js';
 import type { MembershipChange } from './status.js';
 
-/** The pause between attempts to connect. */
+/** The delay between connection attempts. */
 const RETRY_MS = 10;
-/** A member that has not repeated its state for so many intervals counts as stopped. */
+/** A member that has not repeated its state for this many intervals is considered stopped. */
 const SILENT_INTERVALS = 3;
 const WAITING = 'waiting for the member';
 const NOT_STARTED = 'the member has stopped, and no process has started it again yet';
@@ -31,9 +31,10 @@ interface LinkEvents {
 
 /**
  * Keeps a node connected to the member of its data directory. Whenever no member listens, it starts
- * a thread that tries to run the member. So the first start and a takeover are the same.
+ * a thread that tries to run the member. The first start and a takeover therefore work the same
+ * way.
  *
- * A link has at most one connection and one thread. It starts neither once it is over.
+ * A link has at most one connection and one thread. It starts neither after it has ended.
  */
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #plan: MemberPlan;
@@ -47,7 +48,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #hello: { readonly pid?: number } | null = null;
   #hasState = false;
   #silentIntervals = 0;
-  /** Empty from a state of the member until it disconnects or falls silent. */
+  /**
+   * Why calls are not possible. It is empty from the time the member sends a state until it
+   * disconnects or falls silent.
+   */
   #obstacle = NOT_STARTED;
   #thread: MemberThread | null = null;
   #state: MemberState | null = null;
@@ -56,7 +60,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   private constructor(plan: MemberPlan, logger: Logger) {
     super();
-    // Each call that waits for a connection listens.
+    // Every call that waits for a connection adds a listener.
     this.setMaxListeners(0);
     this.#plan = plan;
     this.#logger = logger;
@@ -65,8 +69,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Resolves when the member accepts calls. When it rejects, its thread has ended.
-   * @throws the error of the start, or the reason of `signal`
+   * Resolves when the member accepts calls. If it rejects, the link's thread has already ended.
+   * @throws the startup error, or the reason of `signal`
    */
   static async open(
     plan: MemberPlan,
@@ -159,14 +163,16 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Called once in each interval of a connection. It counts calls and not the time: after a pause
-   * of this process, the frames of the member are read before the next call.
+   * Called once per interval while connected. It counts silent intervals instead of measuring time,
+   * so a pause of this process counts only once. After such a pause, the member's frames are read
+   * before the next check.
    */
   #checkMember(): void {
     const { dataDir } = this.#plan.options;
     const pid = this.#hello?.pid;
     const isOwn = this.#thread !== null;
-    // A member sends nothing while it starts. Its own process has its log.
+    // A member sends nothing while it starts. The process that runs it already has its log, so that
+    // process needs no warning.
     const isStarting = this.#hello !== null && !this.#hasState;
     if (isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
@@ -226,7 +232,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#setUnavailable(NOT_STARTED);
   }
 
-  /** Until the next state of the member. */
+  /** Marks the member as unavailable until it sends its next state. */
   #setUnavailable(obstacle: string): void {
     this.#obstacle = obstacle;
     this.#state &&= {
@@ -243,7 +249,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#failure = asError(thrown);
     this.emit('failed', this.#failure);
     this.#end();
-    // In each process, because it may have no listener. A failed start is reported by `open`.
+    // Log the failure in every process, because the application may have no `failed` listener. A
+    // failed start is reported by `open` instead.
     if (this.#state !== null) this.#logger.error({ err: this.#failure }, 'the member has failed');
   }
 

@@ -15,15 +15,18 @@ import { IS_WINDOWS, modeOfOthers } from '../lib/files.js';
 import { removeLeftOver } from '../net/unix-socket.js';
 import { connectToPipe, listenOnPipe } from './named-pipe.js';
 
-/** The limit of macOS. All systems use it, so that all processes choose the same path. */
+/**
+ * The socket path limit of macOS. It applies on all systems, so that all processes choose the same
+ * path.
+ */
 const MAX_PATH_BYTES = 103;
 const SOCKET_NAME = 'socket';
 /** Errors of `connect` while no member listens, or while it accepts no connections. */
 const NOT_LISTENING = ['ENOENT', 'ECONNREFUSED', 'ECONNRESET', 'EAGAIN'];
 
 /**
- * The directory of the socket, and of the lock that selects the thread which runs the member. It is
- * below the lock of the data directory, which backups and restores ignore.
+ * The directory that holds the socket and the lock that decides which thread runs the member. It is
+ * inside the data directory's `lock` folder, which backups and restores ignore.
  */
 export function nodesDirectory(dataDir: string): string {
   return join(dataDir, 'lock', 'nodes');
@@ -33,7 +36,10 @@ export function memberSocket(dataDir: string): string {
   return join(nodesDirectory(dataDir), SOCKET_NAME);
 }
 
-/** Null unless the file exists and belongs to this user. Windows does not say whose it is. */
+/**
+ * Returns the file's stats, or null unless it exists and belongs to this user. Windows does not
+ * report the owner, so any existing file counts there.
+ */
 export function ownFile(path: string) {
   try {
     const found = lstatSync(path);
@@ -50,10 +56,11 @@ function isPrivateDirectory(path: string): boolean {
 }
 
 /**
- * Closes a directory of this user that was opened, as Kubernetes does for `fsGroup`. Leaves one to
- * which all users could write: it may contain their files.
+ * Makes a directory of this user private again after its permissions were widened, as Kubernetes
+ * does for `fsGroup`. A world-writable directory is left unchanged, because it may contain other
+ * users' files.
  *
- * @returns whether it is private now
+ * @returns whether the directory is private now
  */
 export function makePrivate(path: string): boolean {
   const found = ownFile(path);
@@ -70,7 +77,7 @@ export function makePrivate(path: string): boolean {
 export async function connectPrivately(link: string): Promise<Socket | null> {
   if (IS_WINDOWS) return connectToPipe(link);
   const path = await readlink(link).catch(() => link);
-  // The socket may be from the time when the directory was open.
+  // Check the owner too, because the socket may date from when the directory was not private.
   if (!canHaveSocket(path) || ownFile(path) === null) return null;
   const socket = connect({ path });
   try {
@@ -125,11 +132,14 @@ async function listenAt(path: string, onConnection: (socket: Socket) => void): P
   }
   const server = createServer(onConnection).listen({ path, exclusive: true });
   await once(server, 'listening');
-  // Accepting fails without free file descriptors. That node connects again.
+  // Accepting fails when no file descriptors are free. The affected node connects again.
   return server.on('error', () => undefined);
 }
 
-/** Also removes the temporary directory, unless it is in use: the data directory may be a copy. */
+/**
+ * Removes the socket and its temporary directory. The directory stays if it is in use, because the
+ * data directory may be a copy whose link points to another member's socket.
+ */
 async function removeSocket(link: string): Promise<void> {
   const path = await readlink(link).catch(() => null);
   if (path !== null && isPrivateDirectory(dirname(path))) {

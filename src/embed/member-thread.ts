@@ -12,7 +12,7 @@ import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
 import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
 
-/** In a thread, this file of the package runs thread/main.ts. */
+/** The file in the package that runs thread/main.ts when it is loaded in a worker thread. */
 const PROGRAM = 'dist/program/server.cjs';
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
@@ -33,7 +33,7 @@ export class MemberThread {
     const discover = options.cluster?.discover;
     const heapFlags = process.execArgv.filter((flag) => HEAP_FLAG.test(flag));
     const workerData: ThreadData = {
-      // Without the function.
+      // The JSON round trip drops the `discover` function, which cannot be sent to a thread.
       options: JSON.parse(JSON.stringify(options)) as ThreadData['options'],
       hasDiscoverFunction: typeof discover === 'function',
       isTemporary,
@@ -41,7 +41,7 @@ export class MemberThread {
     };
     const worker = startThread(findProgram(), { workerData, resourceLimits: threadLimits() });
     this.#worker = worker;
-    /** Undefined while the thread has not said how it ends. */
+    /** Undefined until the thread reports how it ended, and null after a clean end. */
     let failure: Error | null | undefined;
     worker.on('error', (error: Error) => (failure ??= error));
     worker.on('message', (message: FromThread) => {
@@ -63,17 +63,17 @@ export class MemberThread {
     });
   }
 
-  /** Stops the member, or cancels its start. `ended` follows. */
+  /** Stops the member, or cancels its start. `ended` settles afterwards. */
   stop(): void {
     this.#send({ kind: 'stop' });
   }
 
-  /** The process may exit although the thread still runs. */
+  /** Lets the process exit even though the thread is still running. */
   abandon(): void {
     this.#worker.unref();
   }
 
-  /** Always answers: the thread asks again only after an answer. */
+  /** Always sends an answer, because the thread does not ask again until it has one. */
   async #discover(discover: () => Promise<readonly string[]>): Promise<void> {
     const late = sleep(DISCOVERY_TIMEOUT_MS, undefined, { ref: false }).then(() => {
       throw new Error(`cluster.discover has not returned within ${DISCOVERY_TIMEOUT_MS} ms`);
@@ -98,9 +98,9 @@ function writeLine(logger: Logger, { level, bindings, fields, errors, message }:
 }
 
 /**
- * Looks in the package of this module. In a bundle, looks for an installed package, without
- * `require.resolve` and `new URL`, which bundlers rewrite. esbuild.config.js names the file for
- * tracers.
+ * Finds the thread's program in this module's package or, in a bundle, in an installed package. It
+ * avoids `require.resolve` and `new URL`, because bundlers rewrite them. esbuild.config.js names
+ * the file so that dependency tracers find it.
  */
 function findProgram(): string {
   // In a CommonJS bundle, `import.meta` is empty.

@@ -2,9 +2,9 @@
  * The named pipe that replaces a Unix socket on Windows. All users can list the pipes, can open one
  * for reading, and can take the name of one whose process has died. Node.js cannot change that.
  *
- * So a file in the data directory has the name of the pipe, and a random password for each side.
- * The caller sends its password first, and the listener sends nothing before it has checked it. A
- * stranger who has taken the name learns only the password for a listener that no longer exists.
+ * So a file in the data directory holds the name of the pipe and a random password for each side.
+ * The caller sends its password first, and the listener sends nothing before it has checked it. An
+ * attacker who takes over the name learns only the password for a listener that no longer exists.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
@@ -55,12 +55,13 @@ export async function listenOnPipe(
   }).listen({ path, exclusive: true });
   await once(server, 'listening');
   server.on('error', () => undefined);
-  // Only now, so that no stranger can have the name before this process.
+  // Write the file only now, so that no other process can take the name before this one.
   await writeFile(file, content).catch((thrown: unknown) => {
     server.close();
     throw thrown;
   });
-  // The file goes first: a caller would wait for a closed pipe as long as it has connections.
+  // Remove the file first. Otherwise a caller would wait on the closed pipe for as long as the pipe
+  // still has connections.
   return () => rm(file, { force: true }).finally(() => server.close());
 }
 

@@ -7,8 +7,8 @@ import type { HostPort } from '../config/urls.js';
 import type { ConsoleLogger, Logger } from '../lib/logger.js';
 
 /**
- * Options of `raftkv server` that startNode does not have: they concern only the program, or have
- * another name or form in NodeOptions.
+ * Options of `raftkv server` that startNode does not accept, because they apply only to the
+ * standalone program or have another name or form in NodeOptions.
  */
 const OMITTED = [
   'logLevel',
@@ -46,24 +46,25 @@ type ServerOptions = {
 };
 
 /**
- * A cluster that manages its members itself (docs/how-to/self-managed.md). The same on all
- * replicas, except for `zone`.
+ * A cluster that manages its members itself (docs/how-to/self-managed.md). These options must be
+ * the same on all replicas, except for `zone`.
  */
 export interface ClusterOptions {
   /**
-   * The peer addresses of the replicas as `host:port`, also of those that are not ready. All
-   * addresses of a name count. A function is called whenever the node looks for the others.
+   * The peer addresses of the replicas as `host:port`, including replicas that are not ready. All
+   * addresses that a name resolves to are used. If this is a function, it is called whenever the
+   * node looks for other replicas.
    */
   readonly discover: string | readonly string[] | (() => Promise<readonly string[]>);
   /**
    * At least 32 random characters, with which the replicas authenticate each other and encrypt
-   * their traffic. A second line can have another secret. Needed unless the node has
+   * their traffic. A second line can hold another secret. Required unless the node has
    * `peerSecretFile` or peer certificates, or listens only on loopback.
    */
   readonly secret?: string | undefined;
   /**
-   * The odd number of members that vote. A new cluster needs this many replicas. An existing one
-   * adopts a new value when all its members have it. Default: 3.
+   * The number of voting members, which must be odd. A new cluster needs this many replicas. An
+   * existing cluster adopts a new value when all its members are configured with it. Default: 3.
    */
   readonly voters?: number;
   /**
@@ -80,9 +81,10 @@ export interface NodeOptions extends ServerOptions {
   /** Must be one of the names in `initialCluster`. Default with `cluster`: the host name. */
   readonly name?: string;
   /**
-   * Path to the data directory. Created if it does not exist. Optional with `cluster`: the data are
-   * then in the temporary directory. They outlast a crash, and are deleted when the member has left
-   * the cluster, which it does when its last node is closed.
+   * Path to the data directory, which is created if it does not exist. It is optional with
+   * `cluster`, in which case the data is stored in the temporary directory. That data survives a
+   * crash, and is deleted after the member has left the cluster. The member leaves when its last
+   * node is closed.
    */
   readonly dataDir?: string;
   /** The peer URLs of all members, by name. Default: only this member. */
@@ -110,7 +112,9 @@ export interface NodeOptions extends ServerOptions {
   readonly signal?: AbortSignal;
 }
 
-/** The options that decide how the member runs. All its nodes must have the same ones. */
+/**
+ * The options that decide how the member runs. All nodes that share a member must agree on them.
+ */
 export type SharedNodeOptions = Omit<NodeOptions, 'logger' | 'signal'>;
 
 /** The member that a node asks for. */
@@ -128,7 +132,7 @@ const LONE_PEER_URL = 'http://localhost:2380';
 export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   requireKnown(others);
-  // The log would outlast the temporary data that it belongs to.
+  // The log would outlive the temporary data that it belongs to.
   if (others.walDir !== undefined && others.dataDir === undefined) {
     throw new ConfigError('walDir needs dataDir; set both, or neither');
   }

@@ -1,19 +1,17 @@
-/*
- * What nodes and their member say to each other. README.md describes the order.
- */
+/* The messages between nodes and their member. README.md describes their order. */
 import type { CallStatus } from '../rpc/handlers.js';
 import type { PackedError } from './errors.js';
 import type { MemberPlan, SharedNodeOptions } from './node-options.js';
 import type { MembershipChange, NodeStatus } from './status.js';
 
 /**
- * Raise it with each incompatible change of this file or of frames.ts. During a reload, processes
- * with different releases of raftkv share a member. The names of the options in `hello` belong to
+ * Increment this with each incompatible change to this file or frames.ts, because processes with
+ * different raftkv releases share a member during a reload. The option names in `hello` are part of
  * the protocol too.
  */
 export const PROTOCOL_VERSION = 1;
 
-/** The member repeats its state in this interval, so that its nodes notice when it is suspended. */
+/** The member repeats its state at this interval, so that its nodes notice when it is suspended. */
 export const STATE_INTERVAL_MS = 1_000;
 
 /** The id of frames that belong to no call. */
@@ -25,17 +23,17 @@ export const NO_CALL = 0;
  */
 export const TRANSFER_LEADERSHIP = '/raftkv.Node/TransferLeadership';
 
-/** Another such method. The request is empty, and the response is the text of the metrics. */
+/** Another method that only nodes can call. It takes an empty request and returns metrics text. */
 export const METRICS = '/raftkv.Node/Metrics';
 
 /** Starts a call. The body of a unary call is its request. */
 export interface CallHead {
   readonly kind: 'unary' | 'stream';
   readonly path: string;
-  /** Absent: no limit. */
+  /** If absent, the call has no timeout. */
   readonly timeoutMs: number | undefined;
   readonly requireLeader: boolean | undefined;
-  /** Absent: all permissions. */
+  /** If absent, the call has all permissions. */
   readonly user: string | undefined;
 }
 
@@ -56,10 +54,10 @@ export type MemberHead =
       readonly kind: 'hello';
       readonly version: number;
       readonly options: SharedNodeOptions;
-      /** The process of the member. */
+      /** The id of the process that runs the member. */
       readonly pid: number;
     }
-  /** The first one says that the member accepts calls. */
+  /** The first `state` means that the member accepts calls. */
   | { readonly kind: 'state'; readonly state: MemberState }
   | { readonly kind: 'membership'; readonly change: MembershipChange }
   /** Ends a stream, or a unary call that has failed. */
@@ -81,7 +79,7 @@ export interface MemberState {
 export interface ThreadData extends MemberPlan {
   /** `cluster.discover` is a function. It stays in the application's thread. */
   readonly hasDiscoverFunction: boolean;
-  /** The flags of V8 among `process.execArgv` that set the size of the heap. */
+  /** The V8 flags in `process.execArgv` that set the heap size. */
   readonly heapFlags: readonly string[];
 }
 
@@ -89,7 +87,7 @@ export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 
 export interface LogLine {
   readonly level: LogLevel;
-  /** The arguments of `child`, joined. */
+  /** The merged arguments of all `child` calls. */
   readonly bindings: Record<string, unknown>;
   readonly fields: Record<string, unknown>;
   /** The fields whose values are errors. */

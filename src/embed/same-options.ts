@@ -1,7 +1,7 @@
 import { ConfigError } from '../config/errors.js';
 import type { SharedNodeOptions } from './node-options.js';
 
-/** Errors do not show their values. */
+/** Matches the options whose values must not appear in errors. */
 const SECRET = /secret/i;
 
 /**
@@ -10,7 +10,7 @@ const SECRET = /secret/i;
  */
 export function requireSameOptions(own: SharedNodeOptions, running: SharedNodeOptions): void {
   const [here, there] = [flatten(own), flatten(running)];
-  // Two paths can name one directory.
+  // Do not compare `dataDir`, because two different paths can name the same directory.
   const keys = new Set([...here.keys(), ...there.keys()].filter((key) => key !== 'dataDir'));
   const differences = [...keys]
     .filter((key) => show(here.get(key)) !== show(there.get(key)))
@@ -26,7 +26,10 @@ export function requireSameOptions(own: SharedNodeOptions, running: SharedNodeOp
   );
 }
 
-/** The values by their paths, such as `initialCluster.n1`. Functions cannot be compared. */
+/**
+ * Returns the values by path, such as `initialCluster.n1`. It skips functions, because they cannot
+ * be compared.
+ */
 function flatten(options: object, prefix = ''): Map<string, unknown> {
   const values = new Map<string, unknown>();
   for (const [key, value] of Object.entries(options) as [string, unknown][]) {

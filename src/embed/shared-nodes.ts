@@ -29,7 +29,7 @@ export async function shareNode<Node>(
   const { dataDir } = options;
   for (let shared = nodes.get(dataDir); shared; shared = nodes.get(dataDir)) {
     requireSameOptions(options, shared.options);
-    // If that start fails or is canceled, this call tries its own.
+    // If the other call's start fails or is canceled, this call starts a node itself.
     const node = await unlessAborted(shared.node, signal).catch(() => null);
     signal?.throwIfAborted();
     if (node !== null && nodes.get(dataDir) === shared) return node;

@@ -22,14 +22,14 @@ export interface NodeStatus {
   readonly clusterId: string;
   /** The role of the member in Raft. Learners and stopped members are followers. */
   readonly role: 'follower' | 'preCandidate' | 'candidate' | 'leader';
-  /** The term of Raft. It rises with each election. */
+  /** The Raft term. It increases with each election. */
   readonly term: number;
   /**
    * The member has failed, the node is closed, another process is taking the member over, or the
    * process with the member has not answered for three seconds.
    */
   readonly isStopped: boolean;
-  /** The id of the leader. Null: the member knows no leader. */
+  /** The id of the leader, or null if the member knows no leader. */
   readonly leader: string | null;
   /** The revision of the keys on this member. */
   readonly revision: number;
@@ -45,14 +45,14 @@ export interface NodeStatus {
 
 /** The argument of the event `leader`. */
 export interface LeaderChange {
-  /** The id of the leader: 16 hexadecimal digits. Null: no leader. */
+  /** The id of the leader as 16 hexadecimal digits, or null if there is no leader. */
   readonly id: string | null;
   /**
-   * Whether the member of this node leads. It is the same in all processes that share the member:
-   * to select one process for a job, use `Coordinator.lead`.
+   * Whether this node's member is the leader. The value is the same in all processes that share the
+   * member, so use `Coordinator.lead` to select one process for a job.
    */
   readonly isSelf: boolean;
-  /** The term of Raft. */
+  /** The Raft term. */
   readonly term: number;
 }
 
@@ -64,7 +64,7 @@ export interface MembershipChange {
   readonly id: string;
   /** Its name. Empty until the member has started for the first time. */
   readonly name: string;
-  /** Why the cluster has made the change. For people: the text may change. */
+  /** Why the cluster made the change. The text is meant for humans and may change. */
   readonly reason: string;
 }
 
@@ -74,6 +74,6 @@ export interface RepairPlan {
   readonly revision: number;
   /** The names of the voters that do not answer. */
   readonly missing: readonly string[];
-  /** The names of the other members that answer. None has later data. */
+  /** The names of the other members that answer. None of them has newer data. */
   readonly survivors: readonly string[];
 }

@@ -1,7 +1,7 @@
 /*
  * The data directory of a replica without `dataDir`. Its processes find it by its name.
  *
- * Invariant: its files stay as long as the cluster may count on them (docs/decisions/0043).
+ * Invariant: its files stay as long as the cluster may depend on them (docs/design/embedding.md).
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
@@ -18,7 +18,10 @@ import {
   ownFile,
 } from './member-socket.js';
 
-/** The same for processes that would run the same member. Short, for the paths of sockets. */
+/**
+ * Returns a path that is the same for all processes that would run the same member. It is short
+ * because socket paths have a length limit.
+ */
 export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): string {
   const member = JSON.stringify([name, listenPeerUrls.map(({ url }) => url)]);
   const digest = createHash('sha256').update(member).digest('hex').slice(0, 12);
@@ -26,8 +29,9 @@ export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): stri
 }
 
 /**
- * The folder with all such directories of this user. It may not exist yet. If its name is taken by
- * another user, or all users can write to it, it has a number, and keeps it when that name is free.
+ * Returns the folder that holds all temporary data directories of this user. It may not exist yet.
+ * If the usual name belongs to another user or is world-writable, the name gets a numeric suffix.
+ * The numbered folder stays in use even after the usual name becomes free.
  */
 export function temporaryDirectories(): string {
   const first = firstFolder();
@@ -42,7 +46,7 @@ function firstFolder(): string {
   return join(tmpdir(), `raftkv-${process.geteuid?.() ?? 'user'}`);
 }
 
-/** The paths that `temporaryDirectories` can have returned. They may belong to other users. */
+/** The existing paths that `temporaryDirectories` may have returned. Other users may own them. */
 function existingFolders(): string[] {
   const form = new RegExp(`^${basename(firstFolder())}(\\.\\d+)?$`);
   return pathsIn(tmpdir()).filter((path) => form.test(basename(path)));
@@ -58,7 +62,7 @@ function pathsIn(directory: string): string[] {
   }
 }
 
-/** The directories of this user that have files, and in which no member runs. */
+/** Returns this user's directories that contain files but have no running member. */
 export async function unusedDirectories(): Promise<string[]> {
   const unused: string[] = [];
   for (const path of existingFolders().filter(ownFile).flatMap(pathsIn)) {
@@ -74,7 +78,7 @@ function lockOf(dataDir: string): string {
   return dirname(nodesDirectory(dataDir));
 }
 
-/** @throws ConfigError if the directory above it is not private, or cannot be created */
+/** @throws ConfigError if the parent directory is not private, or cannot be created */
 export async function prepareTemporaryDirectory(dataDir: string): Promise<void> {
   const parent = dirname(dataDir);
   // The check below reports a failure.
@@ -87,9 +91,9 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
 }
 
 /**
- * The caller must have the lock of `nodesDirectory`, and may only release it afterwards.
- * @param isKept selects files by their name. If there are any, the directory stays
- * @returns their paths
+ * Removes the directory. The caller must hold the lock of `nodesDirectory` until this returns.
+ * @param isKept selects the files to keep by name. If there are any, the directory stays
+ * @returns the paths of the kept files
  */
 export async function removeTemporaryDirectory(
   dataDir: string,
@@ -102,7 +106,7 @@ export async function removeTemporaryDirectory(
     else if (path !== lockOf(dataDir)) await rm(path, { recursive: true });
   }
   if (kept.length > 0) return kept;
-  // In one step, because another process may create the directory again at any time.
+  // Rename the directory atomically, because another process may recreate it at any time.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
   await rename(dataDir, removed).then(
     () => rm(removed, { recursive: true, maxRetries: 3 }),

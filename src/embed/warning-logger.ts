@@ -1,9 +1,9 @@
 import { emitProcessWarning, LimitedLog, type Logger, silentLogger } from '../lib/logger.js';
 
-/** Each message is emitted at most once in this time. */
+/** Each message is emitted at most once per this interval. */
 const QUIET_MS = 10 * 60_000;
 
-/** Warnings that each deploy or busy moment causes, or that any client of a port can cause. */
+/** Routine warnings that any deploy, load spike or client of a port can cause. Not emitted. */
 const ROUTINE = new Set([
   'aborted a snapshot transfer',
   'apply request took too long',
@@ -26,7 +26,7 @@ export function warningLogger(): Logger {
   const limited = new LimitedLog({ ...silentLogger, warn: emit }, undefined, QUIET_MS);
   const write = (fields: object, message: string): void => {
     if (ROUTINE.has(message)) return;
-    // All mistakes in the options have one message, and differ in `detail`.
+    // All configuration warnings share one message, and differ only in `detail`.
     const { detail = '' } = fields as { detail?: string };
     limited.warn(message + detail, fields, message);
   };

@@ -19,7 +19,9 @@ import type { ServerContext } from './server-options.js';
 
 const NO_HEADERS = new RequestHead([]);
 
-/** What a call needs of its connection. `ServerConnection` describes the members. */
+/**
+ * What a call needs from its connection. `ServerConnection` documents the properties and methods.
+ */
 export interface Connection extends ChargedConnection {
   readonly server: Pick<ServerContext, 'logger' | 'statusOf'>;
   readonly sender: Sender;
@@ -38,8 +40,8 @@ export interface Connection extends ChargedConnection {
 }
 
 /**
- * One call of one client. It ends when the handler replies, or before that by the client, its
- * deadline or the server.
+ * One call from a client. It ends when the handler replies, or earlier if the client cancels it,
+ * its deadline passes or the server ends it.
  */
 export abstract class Call implements CallContext, SendingCall {
   readonly outgoing: Outgoing;
@@ -52,14 +54,14 @@ export abstract class Call implements CallContext, SendingCall {
   hasEnded = false;
   /** The handler has replied, or the client no longer waits. */
   isOver = false;
-  /** Received bytes that the client may not replace by others yet. */
+  /** Received bytes that have not been returned to the client's flow control window yet. */
   unacknowledgedBytes = 0;
   // See RequestProgress. Declared, so that all calls have the same shape for V8.
   logIndex: number | undefined;
   confirmedAt: number | undefined;
   appliedAt: number | undefined;
   #receivedBytes = 0;
-  /** What the messages that end in the current frame have inflated to. */
+  /** The total decompressed size of the messages that end in the current frame. */
   #inflatedBytes = 0;
   #reader: MessageReader | null = null;
   readonly #begunAt: number;
@@ -101,19 +103,19 @@ export abstract class Call implements CallContext, SendingCall {
     return this.deadline === Infinity ? Infinity : this.deadline - performance.now();
   }
 
-  /** Whether the call may still be executed. A charge can end that. */
+  /** Whether the call may still be executed. Charging the memory budget can cancel the call. */
   protected get isLive(): boolean {
     return !this.budget.isCancelled;
   }
 
-  /** Takes a part of the request. */
+  /** Receives a part of the request. */
   receive(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     this.count(end - start, isLast);
     this.#inflatedBytes = 0;
     this.#read(bytes, start, end, isLast);
   }
 
-  /** A frame can have thousands of messages, so they take turns. */
+  /** A frame can contain thousands of messages, so reading yields when the time slice is over. */
   #read(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (!this.isLive) return;
     const reader = (this.#reader ??= this.#createReader());
@@ -138,7 +140,8 @@ export abstract class Call implements CallContext, SendingCall {
     };
     return new MessageReader(onLength, (flag, bytes) => {
       if (!this.isLive) return;
-      // The limit is for all messages of a frame together, as they may be handled in one turn.
+      // The limit applies to all messages of a frame together, because they may be handled in one
+      // turn.
       const maxBytes = Math.max(1, this.connection.limit.bytes - this.#inflatedBytes);
       const message = decompressed(flag, this.head.encoding, bytes, maxBytes);
       if (!Buffer.isBuffer(message)) return this.failWith(message);
@@ -164,12 +167,15 @@ export abstract class Call implements CallContext, SendingCall {
     }
   }
 
-  /** Nothing of the request has been read. */
+  /** Whether no part of the request has been read yet. */
   protected get isUntouched(): boolean {
     return this.#reader === null;
   }
 
-  /** Whether `too many requests` would be true: nothing was executed, and nothing will be. */
+  /**
+   * Whether the call can safely fail with `too many requests`, which promises the client that
+   * nothing was or will be executed.
+   */
   abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
   /** The size of a complete message that the handler does not have yet. */
@@ -193,7 +199,7 @@ export abstract class Call implements CallContext, SendingCall {
     else this.failWith(DEADLINE_PASSED);
   }
 
-  /** Ends the call with `status` before its handler has. */
+  /** Ends the call with `status` without waiting for its handler. */
   failWith(status: CallStatus): void {
     if (this.isOver) return;
     this.setOver(status.code);
@@ -201,7 +207,7 @@ export abstract class Call implements CallContext, SendingCall {
     this.#notify();
   }
 
-  /** Ends the call after the client has reset it or has gone. */
+  /** Ends the call after the client has reset it or disconnected. */
   cancel(): void {
     this.connection.sender.discard(this);
     if (this.isOver) return;
@@ -218,7 +224,8 @@ export abstract class Call implements CallContext, SendingCall {
         'cancelling a call failed unexpectedly',
       );
     }
-    // The handler may keep the call for a while, and it is not charged any more.
+    // Drop the headers, because the handler may keep the call for a while and its memory is no
+    // longer charged.
     this.head = NO_HEADERS;
   }
 

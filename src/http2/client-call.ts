@@ -6,7 +6,10 @@ import { Outgoing, type SendingCall } from './sender.js';
 /** Receives the replies of a call. */
 export interface ReplyListener {
   onMessage(message: Buffer): void;
-  /** The call has ended. Called once, last, for every call. The code is OK if it was successful. */
+  /**
+   * Called exactly once, after all messages, when the call has ended. The code is OK if the call
+   * succeeded.
+   */
   onEnd(status: CallStatus): void;
 }
 
@@ -15,14 +18,14 @@ export interface CallConnection {
   send(call: ClientCall, message: Uint8Array): void;
   /** Sends the end of the request. */
   endRequest(call: ClientCall): void;
-  /** The call has ended. Resets the stream, unless the server has ended it. */
+  /** Called when the call has ended. Resets the stream, unless the server has ended it. */
   forget(call: ClientCall): void;
 }
 
-/** A call of a GrpcClient. Messages that are sent before its connection is open wait. */
+/** A call made by a GrpcClient. Messages are queued until its connection is open. */
 export class ClientCall implements SendingCall {
   readonly isStream = true;
-  /** 0: the connection is not open. */
+  /** The stream id, or 0 until the connection is open. */
   id = 0;
   outgoing = new Outgoing(0);
   isOver = false;
@@ -30,14 +33,14 @@ export class ClientCall implements SendingCall {
   hasEnded = false;
   /** The server has ended the stream. */
   isClosedByServer = false;
-  /** Received bytes that the server may not replace by others yet. */
+  /** Received bytes that have not been returned to the server's flow control window yet. */
   unacknowledgedBytes = 0;
   #connection: CallConnection | null = null;
   #early: Uint8Array[] = [];
   readonly #reader: MessageReader;
 
   /**
-   * @param deadline monotonic time in ms; Infinity: none
+   * @param deadline monotonic time in ms, or Infinity for no deadline
    * @param onOver called before the listener is notified of the end
    */
   constructor(
@@ -89,7 +92,7 @@ export class ClientCall implements SendingCall {
     if (!this.isOver) this.#reader.push(bytes, start, end);
   }
 
-  /** Ends the call: with the status of the server, or before the server has. */
+  /** Ends the call, either with the server's status or early with a local one. */
   end(status: CallStatus): void {
     if (this.isOver) return;
     this.isOver = true;
@@ -100,8 +103,8 @@ export class ClientCall implements SendingCall {
   }
 
   onDeadline(): void {
-    // If the process was suspended or busy, the reply may wait to be read. It is read before
-    // setImmediate.
+    // If the process was suspended or busy, the reply may be waiting to be read. Node.js reads it
+    // before it runs setImmediate callbacks.
     setImmediate(() =>
       this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }),
     );

@@ -19,7 +19,7 @@ import { ReplyHead } from './reply-headers.js';
 import { type CallerHeaders, requestHeaders } from './request-headers.js';
 import { type MessageHeaders, Sender } from './sender.js';
 
-/** The flow control windows for replies: of one call, and of the connection. */
+/** The flow control windows for replies, per call and per connection. */
 const CALL_WINDOW = 4 * 1024 * 1024;
 const CONNECTION_WINDOW = 16 * 1024 * 1024;
 /** How long the server may take to send its settings, and to answer a ping. */
@@ -30,11 +30,11 @@ const MAX_STREAM_ID = 2 ** 31 - 1;
 const NO_PREFACE = Buffer.alloc(0);
 
 /**
- * The client's end of an HTTP/2 connection. It is made for a few long-lived calls with many
+ * The client's end of an HTTP/2 connection. It is designed for a few long-lived calls with many
  * messages.
  */
 export class ClientConnection implements CallConnection, MessageHeaders, FrameListener<ReplyHead> {
-  /** The server speaks HTTP/2. */
+  /** Whether the server has sent SETTINGS, which shows that it speaks HTTP/2. */
   hasSettings = false;
   readonly #stream: Duplex;
   readonly #frames = new IncomingFrames(this, (fields) => new ReplyHead(fields), NO_PREFACE);
@@ -48,14 +48,14 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   /** Why the connection ends. */
   #reason = 'the connection was closed';
   /**
-   * Monotonic times in ms: of the last bytes of the server, and of an unanswered ping (0: none).
-   * The server has to send SETTINGS first.
+   * When the server last sent data, and when the unanswered ping was sent (0 if there is none), as
+   * monotonic times in ms. The server's initial SETTINGS are awaited like the answer to a ping.
    */
   #receivedAt = performance.now();
   #pingedAt = this.#receivedAt;
 
   /**
-   * @param keepaliveMs a server that has been silent for this time is pinged
+   * @param keepaliveMs how long the server may be silent before it is pinged
    * @param onClosed called once, when all calls have ended
    */
   constructor(
@@ -255,7 +255,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#control.pingAck(payload);
   }
 
-  /** Callers repeat their calls, so the remaining ones need not complete. */
+  /** Close at once without waiting for the remaining calls, because callers retry. */
   onGoAway(text: string): void {
     this.close(text === '' ? 'the server has ended the connection' : text);
   }

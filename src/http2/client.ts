@@ -11,8 +11,8 @@ import { ClientConnection } from './client-connection.js';
 import { OutputPool } from './output.js';
 
 /**
- * After a failed attempt to connect, calls fail at once for this time. It doubles with each
- * attempt.
+ * After a failed connection attempt, calls fail at once for the duration of this backoff. It
+ * doubles with each attempt.
  */
 const BACKOFF = { firstMs: 100, maxMs: 1_000 };
 
@@ -28,17 +28,18 @@ export interface Dialed {
 
 export interface GrpcClientOptions {
   /**
-   * Connects to the server, up to the first byte of HTTP/2. Rejects with the reason.
+   * Connects to the server, and resolves when HTTP/2 can begin. Rejects with the reason if that
+   * fails.
    *
-   * @param signal closes the connection, also later
+   * @param signal closes the connection, even after it was established
    */
   readonly dial: (signal: AbortSignal) => Promise<Dialed>;
   /**
-   * A server that has been silent for this time is pinged. The connection is closed if it does not
-   * answer within two seconds.
+   * How long the server may be silent before it is pinged. The connection is closed if the server
+   * does not answer within two seconds.
    */
   readonly keepaliveMs?: number;
-  /** The largest reply. */
+  /** The maximum size of a reply message. */
   readonly maxMessageBytes: number;
 }
 
@@ -53,8 +54,8 @@ export class CallError extends Error {
 }
 
 /**
- * Calls one gRPC server over one connection, which it opens for the first call, and again after it
- * has ended.
+ * Calls one gRPC server over one connection. It connects on the first call, and reconnects on the
+ * next call after the connection has closed.
  */
 export class GrpcClient {
   readonly #options: GrpcClientOptions;
@@ -163,8 +164,8 @@ export class GrpcClient {
   }
 
   /**
-   * Pings or closes a silent connection, and plans the next check. As for calls, input is read
-   * before it.
+   * Pings or closes a silent connection, and schedules the next check. As with call deadlines,
+   * pending input is read before the check runs.
    */
   #checkConnection(): void {
     deadlines.delete(this.#nextCheckId);

@@ -1,15 +1,18 @@
 import { ConnectionError, ErrorCode } from './frames.js';
 
-/** A client may have all its calls open and cancel them at once. */
+/** Large enough for a client to open the maximum number of calls and cancel them all at once. */
 const BURST = 32_768;
 const PER_SECOND = 1_000;
 
-/** Ends connections that send many frames without useful effect: a token bucket. */
+/** A token bucket that closes connections which send too many useless frames. */
 export class FloodGuard {
   #left = BURST;
   #at = 0;
 
-  /** @param cost how much work the frame causes, in relation to others. @throws ConnectionError */
+  /**
+   * @param cost how much work the frame causes, relative to other frames
+   * @throws ConnectionError
+   */
   onUselessFrame(cost = 1): void {
     const now = performance.now();
     this.#left = Math.min(BURST, this.#left + ((now - this.#at) / 1000) * PER_SECOND) - cost;
@@ -20,7 +23,10 @@ export class FloodGuard {
   }
 }
 
-/** grpc-go's limits: early pings in a row, and the minimum interval while no call is open. */
+/**
+ * grpc-go's limits: the number of consecutive early pings, and the minimum ping interval while no
+ * call is open.
+ */
 const MAX_STRIKES = 2;
 const IDLE_MS = 2 * 60 * 60 * 1000;
 
@@ -35,7 +41,10 @@ export class PingPolicy {
 
   constructor(private readonly minTimeMs: number) {}
 
-  /** @param hasSent something was sent since the last ping. @throws ConnectionError */
+  /**
+   * @param hasSent whether the server has sent anything since the last ping
+   * @throws ConnectionError
+   */
   onPing(now: number, hasSent: boolean, hasCalls: boolean): void {
     const isEarly = now - this.#lastAt < (hasCalls ? this.minTimeMs : IDLE_MS);
     this.#lastAt = now;

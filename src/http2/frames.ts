@@ -106,7 +106,7 @@ export function readSettings(
   }
 }
 
-/** A payload of SETTINGS. */
+/** Encodes the payload of a SETTINGS frame. */
 export function settingsPayload(
   settings: readonly (readonly [setting: number, value: number])[],
 ): Buffer {

@@ -4,19 +4,19 @@ import { HpackDecoder } from './hpack.js';
 
 /**
  * The limit for the headers of one call (SETTINGS_MAX_HEADER_LIST_SIZE). Node's HTTP/2 server has
- * the same. gRPC clients send far less.
+ * the same limit. gRPC clients send far less.
  */
 export const MAX_HEADER_LIST_BYTES = 64 * 1024;
 /** The limit for one encoded header block. */
 const MAX_BLOCK_BYTES = 64 * 1024;
 /**
- * The limit for cached header blocks. A client that calls ten methods with the same metadata needs
- * ten.
+ * The maximum number of cached header blocks. A client that calls ten methods with the same
+ * metadata needs ten.
  */
 const MAX_CACHED_BLOCKS = 64;
 /**
- * The limit for their decoded headers, which a block of a few bytes can name many times. A call
- * usually has about 400 bytes.
+ * The limit for the decoded size of the cached headers. A block of a few bytes can refer to a large
+ * header many times. The headers of a call usually take about 400 bytes.
  */
 const MAX_CACHED_BYTES = 16 * 1024;
 /**
@@ -42,16 +42,18 @@ export class HeaderBlocks<H extends Head> {
   readonly #cache = new Map<string, H>();
   #cacheGeneration = 0;
   #cachedBytes = 0;
-  /** The last hit of the cache. Making a key for each call would cost 5 % of the throughput. */
+  /**
+   * The most recent cache hit. Building a cache key for each call would cost 5 % of the throughput.
+   */
   #lastKey = '';
   #lastHead: H | null = null;
-  /** The stream whose header block is incomplete; 0: there is none. */
+  /** The stream whose header block is incomplete, or 0 if there is none. */
   openStreamId = 0;
   /** The flags of the HEADERS frame with which the last joined block began. */
   openFlags = 0;
   readonly #fragments = new GrowingBuffer();
 
-  /** @param headOf makes the headers from names and values, alternating */
+  /** @param headOf builds the headers from a list of alternating names and values */
   constructor(private readonly headOf: (fields: readonly string[]) => H) {}
 
   /** The memory of an incomplete block. */
@@ -79,8 +81,9 @@ export class HeaderBlocks<H extends Head> {
   }
 
   /**
-   * Decodes a complete block; null: the headers are too large. Call it for every block, in the
-   * order received, even if the headers are not needed: each block can change the dynamic table.
+   * Decodes a complete block. Returns null if the headers are too large. Call this method for every
+   * block, in the order received, even if the headers are not needed, because each block can change
+   * the dynamic table.
    *
    * @throws ConnectionError when the block is malformed
    */

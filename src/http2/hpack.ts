@@ -1,8 +1,8 @@
 import { ConnectionError, ErrorCode } from './frames.js';
 
 /**
- * The limit for the bytes of an integer after its prefix: 28 bits. Valid lengths, table indexes and
- * table sizes are far smaller.
+ * The maximum number of bytes in an integer after its prefix, which gives 28 bits. Valid lengths,
+ * table indexes and table sizes are far smaller.
  */
 const MAX_INTEGER_BYTES = 4;
 
@@ -185,8 +185,8 @@ export function fieldBytes(name: string, value: string): number {
 }
 
 /**
- * Kinds of literal fields: the other end adds the field to its dynamic table, or does not (RFC
- * 7541, 6.2).
+ * The kinds of literal field, which differ in whether the receiver adds the field to its dynamic
+ * table (RFC 7541, 6.2).
  */
 export const INDEXED = 0x40;
 export const NOT_INDEXED = 0x00;
@@ -213,7 +213,10 @@ export function integer(pattern: number, prefixBits: number, value: number): Buf
 
 /** The dynamic table of RFC 7541, 2.3.2. */
 class DynamicTable {
-  /** The newest is last. There are at most 128, since each counts at least 32 bytes. */
+  /**
+   * The newest field is last. There are at most 128 fields, because each counts as at least 32
+   * bytes.
+   */
   readonly #fields: HeaderField[] = [];
   #sizeBytes = 0;
   #limitBytes = DEFAULT_TABLE_BYTES;
@@ -248,9 +251,9 @@ class DynamicTable {
 }
 
 /**
- * The Huffman code of RFC 7541, appendix B: the symbols by the length of their codes in bits. The
- * codes of one length are consecutive, and the first one follows from the last code of the length
- * before. `numberCodes` computes them.
+ * The Huffman code of RFC 7541, appendix B, as symbols grouped by code length in bits. Codes of the
+ * same length are consecutive, and the first one is derived from the last code of the previous
+ * length. `numberCodes` computes the codes.
  */
 const SYMBOLS_BY_LENGTH: readonly (readonly [bits: number, symbols: string | readonly number[]])[] =
   [
@@ -328,7 +331,7 @@ function numberCodes(): (CodesOfLength | undefined)[] {
   return numbered;
 }
 
-/** Decodes a Huffman-coded string; null: it is invalid. */
+/** Decodes a Huffman-coded string. Returns null if it is invalid. */
 export function decodeHuffman(coded: Uint8Array): Buffer | null {
   const decoded: number[] = [];
   let code = 0;

@@ -16,8 +16,8 @@ import {
 import { type Head, HeaderBlocks } from './header-blocks.js';
 
 /**
- * Receives the frames of the other end. All methods may throw ConnectionError, and those for one
- * stream StreamError.
+ * Receives frames from the other end. All methods may throw ConnectionError. Methods that concern
+ * one stream may also throw StreamError.
  */
 export interface FrameListener<H extends Head> {
   /**
@@ -32,7 +32,7 @@ export interface FrameListener<H extends Head> {
     end: number,
     isLast: boolean,
   ): void;
-  /** @param head null: the headers were too large */
+  /** @param head null if the headers were too large */
   onHeaders(streamId: number, head: H | null, isLast: boolean): void;
   onReset(streamId: number, code: number): void;
   onSetting(setting: number, value: number): void;
@@ -48,7 +48,7 @@ export interface FrameListener<H extends Head> {
 }
 
 const GOAWAY_BYTES = 8;
-/** SETTINGS can change the windows of all open calls. */
+/** A SETTINGS frame is expensive, because it can change the windows of all open calls. */
 const SETTINGS_COST = 300;
 const STREAM_ERROR_COST = 30;
 
@@ -61,8 +61,8 @@ export class IncomingFrames<H extends Head> {
   #hasSettings = false;
 
   /**
-   * @param headOf makes the headers from names and values, alternating
-   * @param preface what comes before the first frame: clients send one
+   * @param headOf builds the headers from a list of alternating names and values
+   * @param preface the bytes expected before the first frame. Only clients send a preface
    */
   constructor(
     listener: FrameListener<H>,
@@ -262,7 +262,7 @@ export type OnFrame = (
 /** Reading the clock after each small frame would cost 3 % of the throughput. */
 const BYTES_PER_CHECK = 256;
 
-/** The first bit is reserved. */
+/** Masks the reserved high bit of a stream id. */
 const STREAM_ID = 0x7fff_ffff;
 
 /** Splits the input of a connection into frames. Buffers at most one frame. */
@@ -287,10 +287,10 @@ export class FrameReader {
   }
 
   /**
-   * @param slice reading pauses when it is over
-   * @returns the number of bytes that were read. The caller passes the rest again
-   * @throws ConnectionError if a frame is invalid, and errors of `onFrame`. After an error, do not
-   *   call it again
+   * @param slice reading pauses when this time slice is over
+   * @returns the number of bytes that were read. The caller must pass the rest again later
+   * @throws ConnectionError if a frame is invalid, and any error from `onFrame`. After an error, do
+   *   not call this method again
    */
   push(chunk: Buffer, slice = ENDLESS): number {
     this.#isPaused = false;
@@ -311,7 +311,7 @@ export class FrameReader {
     return at;
   }
 
-  /** Lets `push` return after the frame that it is delivering. */
+  /** Makes `push` return after the frame that it is delivering. */
   pause(): void {
     this.#isPaused = true;
   }

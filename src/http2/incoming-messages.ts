@@ -8,13 +8,14 @@ import { Status } from '../rpc/status.js';
 export const MESSAGE_PREFIX_BYTES = 5;
 const EMPTY = Buffer.alloc(0);
 
-/** A view may keep this many bytes in memory in addition to twice its own size. */
+/** A view may retain a buffer of up to twice its own size plus this many bytes. */
 const SPARE_BYTES = 1024;
 /** Up to this size a loop is faster than `Buffer.copy`. */
 const MAX_LOOP_BYTES = 64;
 
 /**
- * Returns a part of `bytes`, as a copy if a view would keep much more memory than the part itself.
+ * Returns a part of `bytes`. It is a copy if a view would retain much more memory than the part
+ * itself.
  */
 export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
   const size = end - start;
@@ -33,12 +34,12 @@ export class MessageReader {
   /** The prefix of the next message, then the message. */
   readonly #received = new GrowingBuffer();
   #flag = 0;
-  /** The length of the message; null: its prefix is incomplete. */
+  /** The length of the message, or null while its prefix is incomplete. */
   #length: number | null = null;
 
   /**
-   * @param onLength called with the length of each message before its content is read; false stops
-   *   reading
+   * @param onLength called with the length of each message before its content is read. It returns
+   *   false to stop reading
    * @param onMessage called with the compressed flag, which is not validated, and the message
    */
   constructor(
@@ -56,7 +57,7 @@ export class MessageReader {
     return this.#length !== null || this.#received.length > 0;
   }
 
-  /** @returns `end`, or the start of the next message if the slice is over before it */
+  /** @returns `end`, or the start of the next message if the time slice ended first */
   push(bytes: Buffer, start: number, end: number, slice = ENDLESS): number {
     for (let at = start; at < end;) {
       const wanted = this.#length ?? MESSAGE_PREFIX_BYTES;
@@ -81,9 +82,9 @@ export class MessageReader {
 }
 
 /**
- * Decompresses a message, or returns the status that grpc-go has for the failure.
+ * Decompresses a message. On failure, returns the same status as grpc-go.
  *
- * @param flag 0: the message is not compressed
+ * @param flag 0 if the message is not compressed
  */
 export function decompressed(
   flag: number,

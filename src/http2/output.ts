@@ -21,8 +21,8 @@ interface Block {
 }
 
 /**
- * Output memory that all connections share, so that an idle connection has none. At the end of each
- * turn of the event loop, it flushes all connections, with one write for each.
+ * Output buffers that all connections share, so that an idle connection holds none. At the end of
+ * each turn of the event loop, the pool flushes all connections with one write each.
  */
 export class OutputPool {
   readonly #spare: Block[] = [];
@@ -73,7 +73,9 @@ export class Output {
     block.free += payload.length;
   }
 
-  /** Writes a frame header. The caller writes the payload into the returned block at once. */
+  /**
+   * Writes a frame header. The caller must immediately write the payload into the returned block.
+   */
   header(type: number, flags: number, streamId: number, payloadBytes: number): Block {
     const block = this.#room(FRAME_HEADER_BYTES + payloadBytes);
     const { bytes } = block;
@@ -99,7 +101,8 @@ export class Output {
     const from = this.#from;
     if (block.free > from && !this.#stream.destroyed && this.#stream.writable) {
       const frames = block.bytes.subarray(from, block.free);
-      // A few bytes that a client does not read must not keep a whole block in memory.
+      // Copy small writes, so that a few bytes that a client does not read cannot retain a whole
+      // block.
       const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
       this.#stream.write(isCopied ? Buffer.from(frames) : frames);
       // If the socket has buffered nothing, the operating system has copied the bytes, and the

@@ -12,10 +12,16 @@ import {
 } from './hpack.js';
 import type { MessageHeaders } from './sender.js';
 
-/** `:status: 200`, and a literal value of `:status`, by their index in the static table. */
+/**
+ * Static table references for the field `:status: 200`, and for the name `:status` followed by a
+ * literal value.
+ */
 const STATUS_200 = 0x88;
 const STATUS_NAME = 0x08;
-/** A reference to the newest field of the dynamic table. The two before it follow. */
+/**
+ * A reference to the newest field of the dynamic table. NEWEST + 1 and NEWEST + 2 refer to the two
+ * older fields.
+ */
 const NEWEST = 0xbe;
 
 const TYPE_NAME = 'content-type';
@@ -44,7 +50,9 @@ const HEADERS_NOT_INDEXED = Buffer.concat([
   literal(NOT_INDEXED, TYPE_NAME, TYPE),
   literal(NOT_INDEXED, ACCEPT_NAME, ACCEPT),
 ]);
-/** The same as references, before and after `grpc-status: 0` was added to the table. */
+/**
+ * The same headers as table references, before and after `grpc-status: 0` was added to the table.
+ */
 const HEADERS_NEWEST = Buffer.from([STATUS_200, NEWEST + 1, NEWEST]);
 const HEADERS_BEFORE_STATUS = Buffer.from([STATUS_200, NEWEST + 2, NEWEST + 1]);
 const OK_LITERAL = literal(INDEXED, STATUS_FIELD, '0');
@@ -52,10 +60,10 @@ const OK_NOT_INDEXED = literal(NOT_INDEXED, STATUS_FIELD, '0');
 const OK_NEWEST = Buffer.from([NEWEST]);
 
 /**
- * Encodes the header blocks of the replies on one connection. It adds the three fields of every
- * successful reply to the client's dynamic table (RFC 7541, 2.3.2). From then on, the headers of
- * such a reply take three bytes and its trailers one byte. The caller must send every returned
- * block, in the same order.
+ * Encodes the header blocks of the replies on one connection. It adds the three fields that every
+ * successful reply has to the client's dynamic table (RFC 7541, 2.3.2). From then on, the headers
+ * of such a reply take three bytes and its trailers one byte. The caller must send every returned
+ * block, in the order in which they were returned.
  */
 export class ReplyHeaders implements MessageHeaders {
   #tableBytes = DEFAULT_TABLE_BYTES;
@@ -63,8 +71,8 @@ export class ReplyHeaders implements MessageHeaders {
   #hasHeaders = false;
   #hasOk = false;
   /**
-   * Starts the next block: the change of the table size that the client has requested (RFC 7541,
-   * 4.2).
+   * A table size update that the client has requested, to be sent at the start of the next block
+   * (RFC 7541, 4.2).
    */
   #prefix: Buffer | null = null;
 
@@ -146,7 +154,7 @@ export class ReplyHead implements Head {
   readonly bytes: number;
   /** Null in trailers. */
   readonly httpStatus: string | null;
-  /** How the call has ended. Null in headers that messages follow. */
+  /** How the call ended. Null in the initial headers, which are followed by messages. */
   readonly status: CallStatus | null;
 
   /** @param fields names and values, alternating */

@@ -30,15 +30,15 @@ const PSEUDO_HEADER_MISSING = ':method, :scheme or :path is missing';
 export class RequestHead implements Head {
   method = '';
   path = '';
-  /** Whether `content-type` is that of gRPC. */
+  /** Whether `content-type` is a gRPC content type. */
   isGrpc = false;
   /** The compression of the messages (`grpc-encoding`). */
   encoding = 'identity';
   /** From `grpc-timeout`: Infinity without that header, NaN if it is malformed. */
   timeoutMs = Infinity;
-  /** -1 without that header. */
+  /** From `content-length`, or -1 without that header. */
   contentLength = -1;
-  /** Why the request is malformed (RFC 9113, 8.1.1); null: it is not. */
+  /** Why the request is malformed (RFC 9113, 8.1.1), or null if it is valid. */
   malformed: string | null = null;
   readonly bytes: number;
   #scheme = '';
@@ -67,8 +67,8 @@ export class RequestHead implements Head {
   }
 
   /**
-   * Why the fields are malformed as trailers, which have no pseudo-headers (RFC 9113, 8.1); null:
-   * they are not.
+   * Why the fields are not valid as trailers, which must have no pseudo-headers (RFC 9113, 8.1).
+   * Null if they are valid.
    */
   get trailerProblem(): string | null {
     if (this.#hasPseudoHeader) return 'a pseudo-header in trailers';
@@ -97,7 +97,7 @@ export class RequestHead implements Head {
     else if (name === ':method' && this.method === '') this.method = value;
     else if (name === ':path' && this.path === '') this.path = value;
     else if (name === ':scheme' && this.#scheme === '') this.#scheme = value;
-    // Not validated, as in etcd: some clients send a URL or the path of a socket.
+    // `:authority` is not validated, as in etcd, because some clients send a URL or a socket path.
     else if (name !== ':authority') this.malformed = `unknown or repeated pseudo-header ${name}`;
   }
 
@@ -132,7 +132,7 @@ function timeoutMsOf(value: string): number {
   return Number(digits) * (MS_PER_UNIT[unit] ?? NaN);
 }
 
-/** What the headers of all calls of a client have in common. */
+/** The header values that are the same for all calls of a client. */
 export interface CallerHeaders {
   /** The host and port of the server. */
   readonly authority: string;
@@ -140,8 +140,8 @@ export interface CallerHeaders {
 }
 
 /**
- * `:method: POST`, both values of `:scheme`, and literal values of other names, by their index in
- * the static table.
+ * Static table references for `:method: POST`, for both values of `:scheme`, and for names that are
+ * followed by a literal value.
  */
 const METHOD_POST = 0x83;
 const SCHEME_HTTP = 0x86;
@@ -150,10 +150,10 @@ const AUTHORITY_NAME = 0x01;
 const PATH_NAME = 0x04;
 
 /**
- * Encodes the headers of a call. They change no dynamic table, because calls are rare: frequent
- * messages share one call.
+ * Encodes the headers of a call. They do not use the dynamic table, because new calls are rare.
+ * Frequent messages share one streaming call.
  *
- * @param timeoutMs Infinity: no deadline
+ * @param timeoutMs Infinity for no deadline
  */
 export function requestHeaders(path: string, caller: CallerHeaders, timeoutMs: number): Buffer {
   const fields: (readonly [name: string, value: string])[] = [

@@ -14,7 +14,7 @@ import {
 import { MESSAGE_PREFIX_BYTES } from './incoming-messages.js';
 import type { Output } from './output.js';
 
-/** How much one call may send before the next call may send. */
+/** How much one call may send before the next call gets its turn. */
 const MAX_BYTES_PER_ROUND = 4 * MAX_FRAME_BYTES;
 
 export interface SendingCall {
@@ -28,19 +28,20 @@ export interface SendingCall {
 }
 
 /**
- * Encodes the headers around the messages of a call. The blocks are sent at once, in the order of
- * the calls.
+ * Encodes the headers and trailers around the messages of a call. Each block is sent immediately,
+ * so blocks go out in the order in which they are encoded.
  */
 export interface MessageHeaders {
-  /** Before the first message. */
+  /** The block to send before the first message. */
   headers(streamId: number): Buffer;
   /**
-   * After the last message; null: an empty DATA frame ends the call, as a request.
+   * The block to send after the last message. If it is null, an empty DATA frame ends the call,
+   * which is how a request ends.
    *
    * @param status null means success
    */
   trailers(status: CallStatus | null): Buffer | null;
-  /** Instead of messages. */
+  /** The block to send when the call ends without any messages. */
   trailersOnly(status: CallStatus | null): Buffer | null;
 }
 
@@ -53,7 +54,7 @@ export class Sender {
   sentFrames = 0;
   /** Queued bytes of all calls. */
   queuedBytes = 0;
-  /** Those of unary calls. */
+  /** Queued bytes of unary calls. */
   queuedReplyBytes = 0;
   readonly #output: Output;
   readonly #headers: MessageHeaders;
@@ -62,8 +63,8 @@ export class Sender {
   #window = DEFAULT_WINDOW;
   #initialWindow = DEFAULT_WINDOW;
   /**
-   * Calls with queued bytes that only wait for the connection. Calls that wait for the window of
-   * their own stream are not visited.
+   * Calls with queued bytes that are waiting only for the connection. Calls that wait for their own
+   * stream's window are left out, so that `pump` need not visit them.
    */
   readonly #ready = new Set<SendingCall>();
 
@@ -83,7 +84,7 @@ export class Sender {
   }
 
   /**
-   * Writes the message, or queues it. Large ones are not copied.
+   * Writes the message, or queues it. Large messages are queued without copying.
    *
    * @param hadRoom see `ConnectionMemory.addUnread`
    */
@@ -218,8 +219,8 @@ export class Sender {
   }
 
   /**
-   * Writes the headers, if that has not happened. A client has to open its streams in the order of
-   * their ids.
+   * Writes the headers, unless they were already written. A client must open its streams in the
+   * order of their ids.
    */
   begin(call: SendingCall): void {
     if (call.outgoing.hasSentHeaders) return;
@@ -259,11 +260,14 @@ function prefixOf(message: Uint8Array): Buffer {
   return prefix;
 }
 
-/** Smaller messages are joined when they are queued: each Buffer object takes about 100 bytes. */
+/**
+ * Smaller messages are concatenated when they are queued, because each Buffer object takes about
+ * 100 bytes.
+ */
 const MIN_PART_BYTES = 1024;
 const MAX_JOINED_BYTES = 4 * 1024;
 
-/** Queued bytes: those before `end`. */
+/** A piece of the queue. Only the bytes before `end` are in use. */
 interface Part {
   readonly bytes: Uint8Array;
   end: number;
@@ -284,9 +288,9 @@ export class Outgoing {
    * open.
    */
   status: CallStatus | null | undefined = undefined;
-  /** Null until a message is queued: for most calls, none is. */
+  /** Null until a message is queued. Most calls never queue one. */
   #parts: Fifo<Part> | null = null;
-  /** The last part, if it has joined messages. */
+  /** The last part, if it holds concatenated small messages. */
   #joined: Part | null = null;
   /** Bytes of the first part that were taken. */
   #taken = 0;
@@ -315,7 +319,8 @@ export class Outgoing {
   /** The last part, with room for `size` more bytes. */
   #joinedWith(size: number, parts: Fifo<Part>): Part {
     if (this.#joined && this.#joined.end + size <= this.#joined.bytes.length) return this.#joined;
-    // As large as what is queued already, so that a single small message takes little.
+    // Size the buffer by what is already queued, so that a single small message takes little
+    // memory.
     const bytes = Buffer.allocUnsafeSlow(Math.max(size, Math.min(this.bytes, MAX_JOINED_BYTES)));
     this.#joined = { bytes, end: 0 };
     parts.push(this.#joined);
@@ -323,8 +328,8 @@ export class Outgoing {
   }
 
   /**
-   * Moves the first `size` queued bytes to `into`, beginning at position `at`. There must be that
-   * many.
+   * Moves the first `size` queued bytes to `into`, beginning at position `at`. At least `size`
+   * bytes must be queued.
    */
   take(size: number, into: Buffer, at: number): void {
     const parts = this.#parts as Fifo<Part>;

@@ -37,9 +37,7 @@ import type { ServerContext } from './server-options.js';
 import { StreamCall } from './stream-call.js';
 import { UnaryCall } from './unary-call.js';
 
-/**
- * The flow control window for all DATA that a client sends on a connection, in windows of one call.
- */
+/** The flow control window of a connection, as a multiple of the window of one call. */
 const CONNECTION_WINDOWS = 4;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
@@ -48,17 +46,20 @@ const RAPID_RESET_MS = 100;
 /** How long the connection may stay half-closed after the server has ended it. */
 const LINGER_MS = 1_000;
 
-/** Node.js reads at most this much at a time, so more input waits behind such a chunk. */
+/**
+ * Node.js reads at most this much at a time, so a chunk of this size indicates that more input is
+ * waiting.
+ */
 const FULL_CHUNK_BYTES = 64 * 1024;
 
 const EMPTY = Buffer.alloc(0);
 
-/** For callers at the peer port that have not introduced themselves. */
+/** The message size limit for callers on the peer port that have not introduced themselves. */
 const STRANGER_LIMIT = new ReceiveLimit(0);
 
 /**
- * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. Hot: it creates no
- * object per frame and uses no promises.
+ * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. This is a hot path,
+ * so it creates no object per frame and uses no promises.
  */
 export class ServerConnection implements Connection, FrameListener<RequestHead>, Evictable {
   readonly sender: Sender;
@@ -76,7 +77,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   readonly #calls = new SeededMap<number, Call>();
   /** The highest stream id that the client has used. */
   #lastId = 0;
-  /** Received bytes that the client may not replace by others yet. */
+  /** Received bytes that have not been returned to the client's flow control window yet. */
   #unacknowledgedBytes = 0;
   /**
    * The client's SETTINGS_INITIAL_WINDOW_SIZE. Applied once per SETTINGS frame, which may contain
@@ -85,27 +86,28 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #initialWindow = DEFAULT_WINDOW;
   /** Set once `authenticateEarly` has begun its check. */
   #cancelEarlyCheck: (() => void) | undefined;
-  /** Input that waits for its turn. */
+  /** Input that is waiting for this connection's next time slice. */
   #input: Buffer = EMPTY;
-  /** Monotonic time in ms since which all chunks were full. */
+  /** The monotonic time (ms) since which every chunk has been full. */
   #behindSince = Infinity;
-  /** Reads the rest of a frame, which comes before `#input`. */
+  /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
   /** The part of `memory` that does not belong to calls. */
   #ownBytes = 0;
-  /** The connection closes after its last call. */
+  /** Whether the connection closes after its last call. */
   #isDraining = false;
-  /** Calls whose deadline has passed are being ended. */
+  /** True while calls whose deadline has passed are being ended. */
   #isExpiring = false;
   #cancelling: Promise<void> | null = null;
-  /** Input is ignored, and nothing more is written. */
+  /** Once this is true, input is ignored and nothing more is written. */
   #isClosed = false;
-  /** Null: clients may ping as often as they like. */
+  /** Null if clients may ping as often as they like. */
   readonly #pingPolicy: PingPolicy | null;
   /** `sender.sentFrames` at the client's last ping. */
   #sentFramesAtPing = 0;
   /**
-   * Monotonic times in ms: of an unanswered ping (0: none), and when the connection is destroyed.
+   * When the unanswered ping was sent (0 if there is none), and when the connection will be
+   * destroyed, as monotonic times in ms.
    */
   #pingedAt = 0;
   #endsAt = this.lastReceivedAt + HANDSHAKE_MS;
@@ -163,7 +165,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#closeIfDrained();
   }
 
-  /** Ends all calls with `status`, and writes that at once. */
+  /** Ends all calls with `status`, and flushes the output at once. */
   failCalls(status: CallStatus): void {
     for (const call of [...this.#calls.values()]) call.failWith(status);
     this.#output.flush();
@@ -193,7 +195,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     void this.memory.finish(steps).then(() => (this.#isExpiring = false));
   }
 
-  /** A connection may have thousands of calls, so this takes turns like its input. */
+  /** A connection may have thousands of calls, so this yields when the time slice is over. */
   *#eachCall(visit: (call: Call) => unknown): Generator<void, void> {
     for (const call of this.#calls.values()) {
       visit(call);
@@ -201,12 +203,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     }
   }
 
-  /** Monotonic time in ms. Infinity while it has a call. */
+  /** When the connection became idle (monotonic time in ms), or Infinity while it has a call. */
   get idleSince(): number {
     return this.#calls.size === 0 ? this.lastReceivedAt : Infinity;
   }
 
-  /** Closes the connection at once. Its client connects again before its next call. */
+  /** Closes the connection at once. The client reconnects before its next call. */
   closeIdle(): void {
     if (!this.#isClosed) this.#control.goAway(this.#lastId, ErrorCode.NO_ERROR, '');
     this.#close();
@@ -222,15 +224,19 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     }
   }
 
-  /** Sends no GOAWAY, which the client may not read. */
+  /** Destroys the connection without a GOAWAY, because the client may not be reading. */
   evict(): void {
     this.#isClosed = true;
     this.#stream.destroy();
   }
 
-  /** Charges input that is incomplete or waits, and frames that the client does not read. */
+  /**
+   * Charges the memory budget for incomplete or waiting input, and for frames that the client has
+   * not read.
+   */
   #countMemory(): void {
-    // `drain` follows only when the stream is congested.
+    // Count unsent bytes only while the stream is congested, because only then does a `drain` event
+    // follow to release them.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
     const bytes = this.#frames.heldBytes + this.#input.length + unsentBytes;
     const more = bytes - this.#ownBytes;
@@ -244,22 +250,22 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     return this.lastReceivedAt - this.#behindSince;
   }
 
-  /** Whether a read may begin or continue whose reply has this size. */
+  /** Whether there is enough memory to begin or continue a read whose reply has this size. */
   hasRoom(bytes: number): boolean {
     return !this.memory.isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
   }
 
   /**
-   * Whether streams should send less. They do not slow down reads: a client may wait for a reply
-   * before it reads its events.
+   * Whether streams should send less. Their queued bytes do not slow down reads, because a client
+   * may wait for a reply before it reads its events.
    */
   get isSlow(): boolean {
     return this.memory.isSlow(this.sender.queuedBytes);
   }
 
   /**
-   * Called for a request that arrives in parts. A client may interleave many large ones before the
-   * first is complete, and needs more memory for that than callers without credentials get.
+   * Called for a request that arrives in parts. A client may interleave many large requests before
+   * the first one is complete, which needs more memory than an unauthenticated client is allowed.
    */
   authenticateEarly(call: UnaryContext): void {
     if (this.memory.isAuthenticated) return;
@@ -306,7 +312,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#closeIfDrained();
   }
 
-  /** False if the call has ended already. */
+  /** Removes the call and releases its memory. Returns false if it has already ended. */
   #forget(call: Call): boolean {
     if (!this.#calls.delete(call.id)) return false;
     call.budget.release();
@@ -345,7 +351,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     } catch (thrown) {
       this.#fail(thrown);
     }
-    // Requests in a small rest must not keep the whole chunk in memory.
+    // Copy a small remainder, so that its requests do not retain the whole chunk.
     if (readBytes < input.length) this.#input = viewOrCopy(input, readBytes, input.length);
     if (!this.#hasInput && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
@@ -363,8 +369,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (this.#isClosed) return;
     const { windowBytes } = this.server;
     this.#unacknowledgedBytes += flowBytes;
-    // Acknowledged whatever the calls do with their data: one call must not have to wait for
-    // others.
+    // Extend the connection window regardless of what the calls do with their data, so that one
+    // call cannot block the others.
     if (this.#unacknowledgedBytes >= WINDOW_UPDATE_BYTES) {
       this.#control.windowUpdate(0, this.#unacknowledgedBytes);
       this.#unacknowledgedBytes = 0;
@@ -387,8 +393,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 
   /**
-   * For a frame on a stream that is not open: the client may have sent it before it knew that the
-   * call has ended.
+   * Checks a frame for a stream that is not open. The frame is allowed if the stream was open
+   * earlier, because the client may have sent it before it learned that the call had ended.
    *
    * @throws ConnectionError
    */
@@ -504,9 +510,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.sender.onStreamWindow(call, more);
   }
 
-  // The end
+  // Closing the connection
 
-  /** Ends the connection after a protocol error of the client, or after a bug of the server. */
+  /** Closes the connection after a protocol error by the client or a bug in the server. */
   #fail(thrown: unknown): void {
     if (thrown instanceof ConnectionError) {
       const { errorCode, message } = thrown;
@@ -540,7 +546,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   }
 }
 
-/** The client may try the call again. */
+/** REFUSED_STREAM tells the client that it may retry the call. */
 function refused(streamId: number): StreamError {
   return new StreamError(streamId, ErrorCode.REFUSED_STREAM, 'no more calls');
 }

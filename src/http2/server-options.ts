@@ -8,31 +8,31 @@ import type { OutputPool } from './output.js';
 export interface GrpcServerOptions {
   /** What clients can call. */
   readonly tables: readonly ServiceTable[];
-  /** How the client sees an error that a handler throws. */
+  /** Converts an error that a handler throws into the status that the client sees. */
   readonly statusOf: (error: Error) => CallStatus;
   /** The largest request that may enter the log (`--max-request-bytes`). */
   readonly maxRequestBytes: number;
   /** The flow control window for the DATA of one call. */
   readonly windowBytes?: number;
   readonly logger: Logger;
-  /** Count the calls. */
+  /** The meters that count the calls. */
   readonly meters?: CallMeters;
   readonly keepaliveIntervalMs?: number;
   readonly keepaliveTimeoutMs?: number;
-  /** A client that pings more often is disconnected; 0: none is. */
+  /** A client that pings more often than this is disconnected. 0 disables the check. */
   readonly keepaliveMinTimeMs?: number;
-  /** What clients take is charged to it. May be shared with other servers. */
+  /** The budget to which the clients' memory is charged. It may be shared with other servers. */
   readonly budget?: MemoryBudget;
   /**
-   * For the peer port. Callers are charged to `budget`, and may send only small messages, until a
-   * handler has authenticated them. From then on they are charged to this one.
+   * For the peer port. Until a handler has authenticated a caller, the caller is charged to
+   * `budget` and may send only small messages. From then on it is charged to this budget.
    */
   readonly memberBudget?: MemoryBudget | null;
   /** Calls that one connection may have open at a time. */
   readonly maxConcurrentStreams?: number;
 }
 
-/** A method, and what counts its calls. */
+/** The handler of a method, and the meter that counts its calls. */
 export interface MeteredHandler<Handler> {
   readonly handler: Handler;
   readonly meter: CallMeter;
@@ -42,10 +42,10 @@ export interface MeteredHandler<Handler> {
 export interface ServerContext extends Required<
   Omit<GrpcServerOptions, 'tables' | 'maxRequestBytes' | 'meters'>
 > {
-  /** By path. */
+  /** The handlers, by path. */
   readonly unary: ReadonlyMap<string, MeteredHandler<UnaryHandler>>;
   readonly streams: ReadonlyMap<string, MeteredHandler<StreamHandler>>;
-  /** How a call of a path without a handler is answered. */
+  /** Returns the status for a call to a path that has no handler. */
   readonly unknownMethod: (path: string) => CallStatus;
   readonly authenticate: ServiceTable['authenticate'];
   readonly limit: ReceiveLimit;

@@ -10,7 +10,10 @@ import { OutputPool } from './output.js';
 import { ServerConnection } from './server-connection.js';
 import type { GrpcServerOptions, MeteredHandler, ServerContext } from './server-options.js';
 
-/** When a silent client is pinged, and how long it may take to answer. etcd's defaults. */
+/**
+ * How long a client may be silent before it is pinged, and how long it may take to answer. These
+ * are etcd's defaults.
+ */
 const KEEPALIVE_INTERVAL_MS = 2 * 60 * 60 * 1000;
 const KEEPALIVE_TIMEOUT_MS = 20_000;
 
@@ -30,7 +33,7 @@ export class GrpcServer {
   readonly #context: ServerContext;
   readonly #connections = new Set<ServerConnection>();
   #checking: NodeJS.Timeout | null = null;
-  /** The status for calls that end because the server stops; null: it is not stopping. */
+  /** The status for calls that end because the server stops, or null if it is not stopping. */
   #stopStatus: CallStatus | null = null;
   #onDrained: () => void = () => undefined;
 
@@ -92,9 +95,9 @@ export class GrpcServer {
   }
 
   /**
-   * Ends streams, and calls that wait for an event, with `status`. Connections take no new calls.
-   * Resolves when the last call has been answered and every connection is closed. That may never
-   * happen if a client does not read.
+   * Begins a graceful shutdown. Ends streams, and calls that wait for an event, with `status`, and
+   * refuses new calls. Resolves when the last call has been answered and every connection is
+   * closed, which may never happen if a client does not read.
    */
   drain(status: CallStatus): Promise<void> {
     return new Promise((resolve) => {
@@ -106,8 +109,8 @@ export class GrpcServer {
   }
 
   /**
-   * Ends all calls with `status`, before their connections are destroyed. Otherwise clients make up
-   * a status, and that of grpc-js can be INTERNAL.
+   * Ends all calls with `status` before their connections are destroyed. Otherwise clients choose a
+   * status themselves, and grpc-js may choose INTERNAL.
    */
   failCalls(status: CallStatus): void {
     for (const connection of this.#connections) connection.failCalls(status);
@@ -161,7 +164,10 @@ function unknownMethodStatuses(paths: readonly string[]): (path: string) => Call
   };
 }
 
-/** Service and method of `/package.Service/Method`; without a second slash there is no method. */
+/**
+ * Splits `/package.Service/Method` into service and method. Without a second slash, the method is
+ * undefined.
+ */
 function partsOf(path: string): [service: string, method: string | undefined] {
   const name = path.startsWith('/') ? path.slice(1) : path;
   const slash = name.lastIndexOf('/');

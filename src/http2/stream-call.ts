@@ -5,8 +5,8 @@ import { Status } from '../rpc/status.js';
 import { Call } from './call.js';
 
 /**
- * When more bytes wait to be sent, `send` returns false. `onDrain` follows when half of them are
- * sent.
+ * `send` returns false when at least this many bytes are queued. `onDrain` is called when the queue
+ * has shrunk to half of this size.
  */
 const HIGH_WATER_BYTES = 1024 * 1024;
 
@@ -16,7 +16,7 @@ export class StreamCall extends Call implements ServerStream {
   readonly canBeRejected = false;
   #listener: StreamListener | null = null;
   #onDrain: (() => void) | null = null;
-  /** `send` has returned false, and `onDrain` has not followed yet. */
+  /** Whether `send` has returned false and `onDrain` has not been called yet. */
   #isWaiting = false;
   /** Set while the stream waits for room in the budget. */
   #stopWaiting: (() => void) | null = null;
@@ -93,7 +93,7 @@ export class StreamCall extends Call implements ServerStream {
     this.failWith(status);
   }
 
-  /** An exception of the handler ends only its call. */
+  /** An exception from the handler ends only this call. */
   #guarded(run: () => void): void {
     try {
       run();

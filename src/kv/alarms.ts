@@ -7,7 +7,7 @@ import { KvError } from './errors.js';
 import type { KvWrite } from './ports.js';
 import { hasPut } from './txn.js';
 
-/** See AlarmType in proto/rpc.proto. In requests `none` means the alarms that stop writes. */
+/** See AlarmType in proto/rpc.proto. In a request, `none` selects the alarms that stop writes. */
 export const AlarmType = { none: 0, noSpace: 1, corrupt: 2, restored: 100, diverged: 101 } as const;
 export type AlarmType = (typeof AlarmType)[keyof typeof AlarmType];
 
@@ -18,8 +18,8 @@ export interface Alarm {
   readonly memberId: bigint;
   readonly type: AlarmType;
   /**
-   * The member has raised the alarm because it lacks space, and clears it itself later. Other
-   * alarms are disarmed by an operator.
+   * True if the member raised the alarm itself because it ran out of space. The member also clears
+   * such an alarm itself. An operator must disarm all other alarms.
    */
   readonly isAutomatic: boolean;
 }
@@ -52,8 +52,8 @@ function isAlarmType(type: number): type is AlarmType {
 }
 
 /*
- * In the table `alarm`: under the type (1 byte) and the member id (8 bytes, big-endian) the flag
- * `isAutomatic` (1 byte).
+ * A key in the table `alarm` is the type (1 byte) followed by the member id (8 bytes, big-endian).
+ * The value is the flag `isAutomatic` (1 byte).
  */
 const KEY_BYTES = 9;
 

@@ -12,11 +12,14 @@ export interface LoggedChange {
   /** Whether the change created the key. */
   readonly isCreation: boolean;
   readonly revision: number;
-  /** The encoded KeyValue, as a view; for a deletion only key and mod_revision. */
+  /** A view of the encoded KeyValue. For a deletion, it contains only key and mod_revision. */
   readonly kv: Buffer;
 }
 
-/** Changes of one revision, by their numbers within it. Empty if `last` is less than `first`. */
+/**
+ * A range of changes within one revision, given by their sub-revisions. It is empty if `last` is
+ * less than `first`.
+ */
 export interface Span {
   readonly first: number;
   readonly last: number;
@@ -38,8 +41,8 @@ export class ChangeLog {
   }
 
   /**
-   * Returns a log that is complete from `revision` on, whatever is compacted later. Compactions
-   * wait until `release` is called, as for a running read.
+   * Returns a log that is complete from `revision` on, even if that revision is compacted later.
+   * Compactions wait until `release` is called, as they do for a read in progress.
    *
    * @throws KvError KV_COMPACTED
    */
@@ -51,13 +54,13 @@ export class ChangeLog {
     return held;
   }
 
-  /** Afterwards a log from `hold` is like any other. */
+  /** Ends the hold. A log that `hold` returned then behaves like any other log. */
   release(): void {
     if (this.#heldRevision !== null) this.#mvcc.unpin(this.#heldRevision);
     this.#heldRevision = null;
   }
 
-  /** Reads below it are rejected. */
+  /** Reads below this revision are rejected. */
   get compactRevision(): number {
     return this.#heldRevision ?? this.#mvcc.compactRevision;
   }
@@ -67,8 +70,8 @@ export class ChangeLog {
   }
 
   /**
-   * The changes of one revision in their order, from the number `first` on. Each is read when it is
-   * needed, which may be in a later turn of the event loop.
+   * Yields the changes of one revision in order, starting at the sub-revision `first`. Each change
+   * is read when it is needed, which may be in a later turn of the event loop.
    *
    * @param revision at most the current one
    * @throws KvError KV_COMPACTED
@@ -87,9 +90,9 @@ export class ChangeLog {
   }
 
   /**
-   * A span that contains all changes of a range of keys in `revision`. If the range has fewer keys
-   * than the revision has changes, the index finds the shortest one. So a watch of a few keys does
-   * not read the deletion of a million others.
+   * Returns a span that contains all changes to a key range in `revision`. If the range has fewer
+   * keys than the revision has changes, the index is used to find the shortest such span. As a
+   * result, a watch of a few keys does not have to read the deletion of a million other keys.
    */
   *spanOf(
     from: KeyString,
@@ -116,9 +119,9 @@ export class ChangeLog {
   }
 
   /**
-   * The changes of one key from revision `from` on. Stops after the revision in which they reach
-   * `limit` changes or more than `maxBytes` bytes: a revision is never split. `isAll` is false if
-   * there are more.
+   * Returns the changes of one key, starting at revision `from`. Stops at the end of the revision
+   * in which the result reaches `limit` changes or exceeds `maxBytes` bytes, because a revision is
+   * never split. `isAll` is false if more changes remain.
    *
    * @throws KvError KV_COMPACTED
    */
@@ -164,7 +167,7 @@ export class ChangeLog {
     return history === undefined || position < 0 ? null : this.#mvcc.read(history, position);
   }
 
-  /** About the size of what before() returns, without a read. */
+  /** Estimates the size of the result of before() without reading the record. */
   bytesBefore(key: KeyString, revision: number): number {
     const history = this.#mvcc.index.find(key);
     const position = history?.livePositionAt(revision - 1) ?? -1;

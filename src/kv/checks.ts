@@ -15,8 +15,8 @@ import { bySize, KeySet } from './key-set.js';
 
 /*
  * Validates requests without reading the key space. The gRPC services call these functions before
- * they propose a command. The order of the checks is that of etcd, because the first failed check
- * determines the error.
+ * they propose a command. The checks run in the same order as in etcd, because the first failed
+ * check determines the error.
  */
 
 /** @throws KvError KV_EMPTY_KEY, KV_INVALID_SORT_OPTION */
@@ -58,8 +58,8 @@ export function checkDeleteRange(request: DeleteRangeRequest): void {
 }
 
 /**
- * @param maxOps the maximum number of conditions, and of operations in each branch. For a nested
- *   transaction it is reduced by the number that its parent has
+ * @param maxOps the maximum number of conditions, and of operations in each branch. A nested
+ *   transaction gets this limit minus the operation count of its parent
  * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (an empty operation), KV_DUPLICATE_KEY,
  *   and what the checks above throw
  */
@@ -70,7 +70,8 @@ export function checkTxn(request: TxnRequest, maxOps: number): void {
 }
 
 /**
- * With its nested ones, a transaction may have this many times `maxOps` conditions and operations.
+ * Including its nested transactions, a transaction may contain up to `maxOps` times this factor
+ * conditions and operations.
  */
 const NESTED_OPS_FACTOR = 128;
 /** The tag and the length of an empty message. */
@@ -177,14 +178,14 @@ const STOP = { break: 1 };
  * The keys that one branch of a transaction puts and deletes, including nested transactions. As in
  * etcd, a branch must not put a key twice, or put and delete it.
  *
- * A request can contain many thousand nested transactions. So merging always copies the smaller set
- * into the larger one.
+ * A request can contain many thousand nested transactions. Merging therefore always copies the
+ * smaller set into the larger one.
  */
 class BranchChanges {
   #puts = new BTree<KeyString, true>(undefined, compareKeys);
   readonly #deletes = new KeySet();
 
-  /** Ignores deletions without an end, as etcd does. */
+  /** Ignores a deletion whose range has no end, as etcd does. */
   delete(request: DeleteRangeRequest): void {
     if (request.rangeEnd !== FROM_KEY) this.#deletes.add(request);
   }
@@ -208,7 +209,8 @@ class BranchChanges {
   }
 
   /**
-   * Adds changes without a check, such as those of the other branch: only one branch is executed.
+   * Adds changes without checking for duplicates. This is used to merge the two branches of a
+   * transaction, because only one branch is executed.
    *
    * @param other must not be used afterwards
    */

@@ -9,25 +9,32 @@ import { type KvError, notCapable } from './errors.js';
 interface CommandDescription {
   /** The command version that introduced the kind. */
   readonly version: number;
-  /** Its name in etcd's metrics. */
+  /** The name of the command in etcd's metrics. */
   readonly metricName: string;
-  /** The messages that it carries. test/kv/command-fields.txt states the version of each field. */
+  /**
+   * The messages that the command carries. test/kv/command-fields.txt states the version of each
+   * field.
+   */
   readonly requests: readonly MessageType<unknown>[];
   /**
-   * When the state machine refuses it: during the alarm CORRUPT, during the alarm NOSPACE, or
-   * during a restore, which would discard the change. A change of this list needs a new version.
+   * When the state machine refuses the command: during the alarm CORRUPT, during the alarm NOSPACE,
+   * or during a restore, which would discard the change. Changing this list requires a new command
+   * version.
    */
   readonly refusedDuring: readonly ('corrupt' | 'noSpace' | 'restore')[];
   /**
-   * Whether `maxRequestBytes` applies. It does not if no client chooses the size, because a small
-   * limit would keep leases from expiring, and backups from being restored.
+   * Whether `maxRequestBytes` applies. It does not apply to commands whose size no client chooses,
+   * because a small limit would prevent leases from expiring and backups from being restored.
    */
   readonly isSizeLimited: boolean;
-  /** Whether it changes the member list or the settings of the cluster. */
+  /** Whether the command changes the member list or the cluster settings. */
   readonly changesMembers: boolean;
 }
 
-/** Describes each kind of command. `execute` has what it does. The compiler checks both. */
+/**
+ * Describes each kind of command. `execute` implements the commands. The compiler checks that both
+ * cover every kind.
+ */
 export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
   [CommandKind.put]: {
     version: 4,
@@ -87,7 +94,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: true,
     changesMembers: false,
   },
-  // The leader has found a lease expired.
+  // Removes a lease that the leader has found to be expired.
   [CommandKind.leaseExpire]: {
     version: 4,
     metricName: 'LeaseRevoke',
@@ -105,7 +112,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: false,
     changesMembers: false,
   },
-  // Changes users and roles; see `encodeAuthCommand`. A restore still permits a login.
+  // Changes users and roles; see `encodeAuthCommand`. Logins are still allowed during a restore.
   [CommandKind.auth]: {
     version: 4,
     metricName: 'Auth',
@@ -134,7 +141,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: false,
     changesMembers: false,
   },
-  // The change is already in force in consensus, so nothing may refuse it.
+  // The change has already taken effect in Raft, so the state machine must never refuse it.
   [CommandKind.changeMember]: {
     version: 4,
     metricName: 'ConfChange',
@@ -143,7 +150,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: true,
     changesMembers: true,
   },
-  // Sets the id of the timeline, unless it has one.
+  // Sets the timeline id, unless it is already set.
   [CommandKind.setTimeline]: {
     version: 4,
     metricName: 'ClusterMemberAttrSet',
@@ -161,7 +168,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: true,
     changesMembers: true,
   },
-  // A step of the restore of a backup into the running cluster.
+  // Performs one step of restoring a backup into the running cluster.
   [CommandKind.restore]: {
     version: 5,
     metricName: 'Restore',
@@ -173,9 +180,9 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
 };
 
 /**
- * The error if not all members understand a command; otherwise null. Checked before a proposal, and
- * again when a command is applied: then members that know the kind and members that do not know it
- * have the same result.
+ * Returns an error if some member does not understand this kind of command, and null otherwise. The
+ * check runs before a command is proposed and again when it is applied, so that all members get the
+ * same result whether or not they know the kind.
  *
  * @param commandVersion the version of the cluster, see MemberTable
  */

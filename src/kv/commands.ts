@@ -7,7 +7,7 @@ import { asKvError, KvError, notCapable } from './errors.js';
 
 /**
  * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A
- * new kind takes any free number below 64: the two highest bits of its byte are flags.
+ * new kind takes any free number below 64, because the two highest bits of its byte are flags.
  * `COMMANDS` in command-table.ts describes each kind.
  */
 export const CommandKind = {
@@ -32,8 +32,8 @@ export type CommandKind = (typeof CommandKind)[keyof typeof CommandKind];
 
 /**
  * The version of the commands that this build understands. Raise it with each new kind, operation
- * or field of a command, and with each change of what a command does. docs/decisions/0010 explains
- * the rule.
+ * or field of a command, and whenever the behavior of a command changes. docs/decisions/0010
+ * explains the rule.
  */
 export const COMMAND_VERSION = 5;
 
@@ -47,14 +47,14 @@ export const SETTINGS_VERSION = 5;
 export const DIVERGED_ALARM_VERSION = 5;
 
 /**
- * The version of release 0.2.0, with which every cluster begins. This build cannot apply the
- * commands of an earlier one.
+ * The command version of release 0.2.0, at which every cluster starts. This build cannot apply
+ * commands of an earlier version.
  */
 export const FIRST_COMMAND_VERSION = 4;
 
 const KINDS: ReadonlySet<number> = new Set(Object.values(CommandKind));
 
-/** A command. Boot id and sequence identify it for the member that has proposed it. */
+/** A command. The member that proposed it recognizes it by its boot id and sequence. */
 export interface Command {
   readonly kind: CommandKind;
   /** A random number that the proposing member draws at each start, below 2^48. */
@@ -132,14 +132,18 @@ export function decodeCommand(payload: Buffer): Command {
   };
 }
 
-/** What a command `publishMember` publishes. Null for every other payload, also a malformed one. */
+/**
+ * Decodes the member data in a `publishMember` command. Returns null for any other payload,
+ * including a malformed one.
+ */
 export function publicationOf(payload: Buffer): Member | null {
   return requestOf(payload, CommandKind.publishMember, Member);
 }
 
 /**
- * Whether `payload` revokes one of the leases. A restore, or a deletion of a user, may end any. An
- * expiry does not count: the leader has proposed it, and renews no lease whose time is over.
+ * Whether `payload` may end one of the leases in `ids`. A revocation ends the lease that it names.
+ * A restore or the deletion of a user may end any lease. An expiry does not count, because the
+ * leader proposed it, and the leader never renews a lease that has expired.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (kindOf(payload) === CommandKind.restore) return true;
@@ -237,12 +241,12 @@ export function decodeAuthCommand(bytes: Buffer): {
 }
 
 /**
- * Checks a command that the member `origin` has forwarded, before it is appended to the log. Every
- * member would ignore a command that it cannot decode.
+ * Checks a command that the member `origin` has forwarded, before it is appended to the log. A
+ * command that cannot be decoded is rejected here, because every member would ignore it.
  *
- * A member speaks for its clients and for itself, but it does not administer users and roles. Such
- * a command without a user loses the mark TRUSTED, so that it fails when it is applied while
- * authentication is enabled.
+ * A member may forward commands for its clients and for itself, but it may not administer users and
+ * roles on its own authority. The TRUSTED flag is therefore removed from an auth command, so that
+ * applying the command fails while authentication is enabled.
  *
  * @returns the command to append
  * @throws MalformedMessageError

@@ -47,8 +47,8 @@ export class Compaction {
   }
 
   /**
-   * Scans up to `maxKeys` keys, and removes up to as many changes. Does nothing while an open read
-   * needs them.
+   * Scans up to `maxKeys` keys, and removes up to `maxKeys` changes. Does nothing while an open
+   * read needs the compacted revisions.
    */
   step(maxKeys: number): void {
     if (!this.hasWork) return;
@@ -73,8 +73,8 @@ export class Compaction {
   }
 
   /**
-   * Finds the next keys with changes to remove. Separate from the removal, because the index must
-   * not change during visit().
+   * Finds the next keys with changes to remove. This is separate from the removal, because the
+   * index must not change during visit().
    */
   #scan(
     from: KeyString,

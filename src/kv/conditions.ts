@@ -11,8 +11,9 @@ import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue } from './wire/key-value.js';
 
 /**
- * Whether a condition is true for every key of its range that exists at revision `at`. If there is
- * none, it is compared with 0, as in etcd. Stops at the first key for which it is false.
+ * Whether a condition is true for every key in its range that exists at revision `at`. If no such
+ * key exists, the condition is evaluated against 0, as in etcd. Stops at the first key for which
+ * the condition is false.
  */
 export function* isConditionTrue(
   mvcc: Mvcc,
@@ -86,7 +87,7 @@ function compareAbsent(compare: Compare): number {
     : -numberOf(compare);
 }
 
-/** The given number if its field matches `target`; otherwise 0. */
+/** Returns the number in the condition, or 0 if its field does not match `target`. */
 function numberOf({ target, targetUnion }: Compare): number {
   if (targetUnion?.case === 'version') {
     return target === CompareTarget.VERSION ? targetUnion.value : 0;

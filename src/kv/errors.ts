@@ -77,7 +77,7 @@ export function keyNotFound(): KvError {
   );
 }
 
-/** etcd reports it with this code. */
+/** etcd reports an empty operation as a missing key, so this error has the same code. */
 export function emptyOperation(): KvError {
   return new KvError('KV_KEY_NOT_FOUND', 'an operation of the transaction is empty');
 }
@@ -111,16 +111,16 @@ export function replyTooLarge(limitBytes: number): KvError {
 }
 
 /**
- * A command that this member, or another one, does not understand. It changes nothing on any
- * member.
+ * The error for a command that this or another member does not understand. The command changes
+ * nothing on any member.
  */
 export function notCapable(problem: string): KvError {
   return new KvError('KV_NOT_CAPABLE', `${problem}; upgrade all members to the same version`);
 }
 
 /**
- * A record in the store is damaged or missing. The data must be replaced by a copy of another
- * member's.
+ * A record in the store is damaged or missing. The data must be replaced by a copy from another
+ * member.
  */
 export class DamagedStoreError extends RaftkvError {
   readonly code = 'KV_DAMAGED_STORE';
@@ -131,8 +131,8 @@ export class DamagedStoreError extends RaftkvError {
 }
 
 /**
- * The error for the client if `error` means that the request was rejected. Null: the member itself
- * has failed.
+ * Returns the error for the client if `error` means that the request was rejected. Returns null if
+ * it means that the member itself has failed.
  */
 export function asKvError(error: unknown): KvError | null {
   if (error instanceof KvError) return error;

@@ -42,8 +42,9 @@ export interface Tables {
 }
 
 /**
- * Executes a command at the next revision. The caller commits the changes. A command must throw
- * before its first change: the caller rolls back only the changes of returned steps.
+ * Executes a command at the next revision. The caller commits the changes. A command that does not
+ * return steps must throw before its first change, because the caller rolls back only changes that
+ * were made by steps.
  *
  * @returns the response without its header; or, for commands that can change or read many keys, the
  *   steps that return it
@@ -102,8 +103,8 @@ export function execute(
       restore.execute(request, position.index);
       return EMPTY_BODY;
     case CommandKind.changeMember:
-      // The permission was checked before the proposal. The change is already in force in
-      // consensus, so it must not be rejected here.
+      // The permission was checked before the proposal. The change has already taken effect in
+      // Raft, so it must not be rejected here.
       members.change(decodeMemberChange(request));
       return EMPTY_BODY;
     case CommandKind.auth:
@@ -190,8 +191,8 @@ function executeRevoke(
 }
 
 /**
- * Has no effect if the term has changed since the leader found the lease expired, or if the id now
- * belongs to a newer lease.
+ * Has no effect if the term has changed since the leader found that the lease had expired, or if
+ * the id now belongs to a newer lease.
  */
 function executeExpire(
   mvcc: Mvcc,
@@ -205,7 +206,10 @@ function executeExpire(
   return removeLease(mvcc, lease, budget);
 }
 
-/** Has no effect in the same cases as an expiry: the next leader may have renewed the lease. */
+/**
+ * A checkpoint is ignored in the same cases as an expiry, because a later leader may have renewed
+ * the lease.
+ */
 function executeCheckpoints(mvcc: Mvcc, request: Buffer, position: Position): Buffer {
   const { term, checkpoints } = LeaseCheckpoints.decode(request);
   if (term !== position.term) return EMPTY_BODY;
@@ -231,7 +235,10 @@ function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps
   return EMPTY_BODY;
 }
 
-/** Leases with keys stay, so that the deletion of a user deletes no key and releases no lock. */
+/**
+ * Removes the leases of a deleted user that have no keys. Leases with keys remain, so that deleting
+ * a user neither deletes a key nor releases a lock.
+ */
 function* removeEmptyLeases(mvcc: Mvcc, userDelete: Buffer, budget: StepBudget): Steps<Buffer> {
   const { name } = AuthUserDeleteRequest.decode(userDelete);
   for (const lease of mvcc.leases.all()) {

@@ -24,7 +24,7 @@ const EMPTY_HASH = 1_084_519_789;
 
 /**
  * Computes a hash of the history of all keys up to a revision, in steps. The hash includes exactly
- * what the compaction keeps. So it does not depend on how many compacted revisions have already
+ * what the compaction keeps, so it does not depend on how many compacted revisions have already
  * been removed.
  */
 export class HashRead {
@@ -53,8 +53,8 @@ export class HashRead {
   }
 
   /**
-   * Reads at most `maxChanges` more changes. Stops early when `slice` is over. Null: call again.
-   * The result is returned once, and closes the read.
+   * Reads at most `maxChanges` more changes, and stops early when `slice` is over. Returns null if
+   * it must be called again. The call that returns the result also closes the read.
    */
   step(maxChanges: number, slice?: Slice): KeySpaceHash | null {
     if (!this.#isOpen) throw new Error('the hash is complete or closed');

@@ -8,11 +8,12 @@ import type { StepBudget, Steps } from './steps.js';
 /** Keys per node of the tree. The fastest value in a measurement with a million keys. */
 const FAN_OUT = 64;
 
-/** Memory of a key besides its bytes. */
+/** The memory that a key needs in addition to its own bytes. */
 export const KEY_BYTES = 120;
 /**
- * A deleted key needs as much. It counts less, so that the alarm NOSPACE can end after all keys
- * were deleted and compacted: a compaction keeps the deletions at its own revision.
+ * A deleted key needs as much memory as an existing one, but it is counted as less. A compaction
+ * keeps the deletions at its own revision, and the alarm NOSPACE must be able to clear after all
+ * keys were deleted and compacted.
  */
 const DELETED_KEY_BYTES = 80;
 
@@ -52,15 +53,15 @@ export class KeyIndex {
     return this.#tree.get(key);
   }
 
-  /** The key must be a new one. */
+  /** The key must not be in the index yet. */
   insert(key: KeyString, history: KeyHistory): void {
     this.#tree.set(key, history);
     this.#keyBytes += key.length;
   }
 
   /**
-   * The keys must be new ones. An empty tree is built from its leaves up, which is much faster than
-   * single insertions.
+   * The keys must not be in the index yet. An empty tree is built from its leaves up, which is much
+   * faster than single insertions.
    */
   insertAll(histories: StringMap<KeyHistory>): void {
     const keys = histories.keys().sort();
@@ -81,7 +82,10 @@ export class KeyIndex {
     else this.#deleted.set(key, undefined);
   }
 
-  /** Visits the keys from `from` to `end`, which is exclusive. Null: to the last key. */
+  /**
+   * Visits the keys from `from` up to but not including `end`. If `end` is null, continues to the
+   * last key.
+   */
   visit(from: KeyString, end: KeyString | null, visitor: KeyVisitor): void {
     const last = end ?? this.#tree.maxKey();
     if (last === undefined) return;
@@ -237,9 +241,10 @@ export class KeyHistory {
     return low - 1;
   }
 
-  /** Like positionAt(), but -1 also if the key is deleted at `revision`. */
+  /** Like positionAt(), but also returns -1 if the key is deleted at `revision`. */
   livePositionAt(revision: number): number {
-    // Hot path: a range calls this for each key, also for the deleted ones of a busy lock.
+    // This is a hot path. A range calls it for each key, including the many deleted keys of a busy
+    // lock.
     if (this.#main <= revision) return this.#version > 0 ? this.newest : -1;
     const position = this.positionAt(revision);
     return position >= 0 && this.version(position) > 0 ? position : -1;
@@ -316,8 +321,9 @@ const CHUNK_BITS = 13;
 const CHUNK = 2 ** CHUNK_BITS;
 
 /**
- * A list for millions of numbers, with additions at its end and removals at its start. An array
- * copies all its content when it grows, and ends the process when there is no memory for the copy.
+ * A list that can hold millions of numbers, which are added at the end and removed from the start.
+ * A plain array would copy all its content when it grows, and would crash the process if there were
+ * no memory for the copy.
  */
 export class ChunkedNumbers {
   readonly #chunks: Float64Array[] = [];

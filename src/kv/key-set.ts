@@ -24,8 +24,8 @@ export class KeySet {
   }
 
   /**
-   * Whether the set contains every key of the range. Of a range whose end is not after its start,
-   * only the first key counts.
+   * Whether the set contains every key of the range. If the end of the range is not after its
+   * start, only the first key is checked.
    */
   covers({ key, rangeEnd }: KeyRange): boolean {
     const end = this.#ends.getPairOrNextLower(key)?.[1];
@@ -60,7 +60,7 @@ export class KeySet {
   }
 }
 
-/** The smaller one first. */
+/** Returns both arguments, the smaller one first. */
 export function bySize<T extends { readonly size: number }>(a: T, b: T): [T, T] {
   return a.size < b.size ? [a, b] : [b, a];
 }

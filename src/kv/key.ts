@@ -1,6 +1,6 @@
 /**
- * A key, or the end of a range, with one character per byte (latin1). So the order of the strings
- * is the order of the bytes. Must be decoded before it is shown.
+ * A key, or the end of a range, with one character per byte (latin1), so that string order equals
+ * byte order. It must be decoded before it is displayed.
  */
 export type KeyString = string;
 
@@ -34,7 +34,7 @@ export function keyAfter(key: KeyString): KeyString {
   return `${key}\0`;
 }
 
-/** The larger of two ends of ranges; null: no end. */
+/** Returns the larger of two range ends. Null stands for a range without an end. */
 export function laterEnd(a: KeyString | null, b: KeyString | null): KeyString | null {
   if (a === null || b === null) return null;
   return a > b ? a : b;

@@ -28,25 +28,28 @@ export interface LeaseRecord extends LeaseIdentity {
   readonly ttlSeconds: number;
   /** The remaining time at the last checkpoint, below the TTL. 0: there is no checkpoint. */
   readonly remainingSeconds: number;
-  /** The user who has granted the lease. Empty if there is none: see docs/decisions/0032. */
+  /** The user who has granted the lease. Empty if there is none: see docs/design/overload.md. */
   readonly owner: string;
 }
 
-/** The time that a new leader gives a lease. */
+/** The time to live, in seconds, that a newly elected leader gives the lease. */
 export function recordedSeconds({ remainingSeconds, ttlSeconds }: LeaseRecord): number {
   return remainingSeconds === 0 ? ttlSeconds : remainingSeconds;
 }
 
-/** `remainingSeconds` for a time from a command or a backup, which can be any number. */
+/**
+ * Converts a time from a command or a backup, which can be any number, to a valid
+ * `remainingSeconds`.
+ */
 export function checkpointOf(seconds: number, ttlSeconds: number): number {
   return seconds > 0 && seconds < ttlSeconds ? seconds : 0;
 }
 
 /*
- * In the table `lease`, under the id (8 bytes, two's complement, big-endian): two numbers (8 bytes
- * each, big-endian). They are the TTL in seconds, and the index of the entry that granted the
- * lease. If the lease has a checkpoint or an owner, a third one follows: the remaining seconds. The
- * rest is the name of the owner.
+ * A key in the table `lease` is the lease id (8 bytes, two's complement, big-endian). The value
+ * begins with two numbers (8 bytes each, big-endian): the TTL in seconds, and the index of the
+ * entry that granted the lease. If the lease has a checkpoint or an owner, the remaining seconds
+ * follow as a third number. The rest of the value is the owner's name.
  */
 const LEASE_KEY_BYTES = 8;
 const REMAINING_AT = 2 * 8;
@@ -109,11 +112,11 @@ interface Reattachment {
   readonly lease: MutableLease | undefined;
 }
 
-/** Memory of a lease, with its timer on the leader, and of an attached key. */
+/** The memory of one lease, including its timer on the leader, and of one attached key. */
 export const LEASE_MEMORY_BYTES = 400;
 export const ATTACHED_KEY_BYTES = 60;
 
-/** So many keys change their lease without a pause, so that reads of leases rarely wait. */
+/** This many keys are reattached without yielding, so that reads of leases rarely have to wait. */
 const KEYS_AT_ONCE = 1000;
 
 const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
@@ -124,7 +127,7 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  *
  * The attached keys change in commit(), so that reads do not see the changes of a command that is
  * still being applied. rollback() discards them. It does not undo the grant or the removal of a
- * lease: these commands change nothing when they fail.
+ * lease, because these commands change nothing when they fail.
  *
  * Invariant: a key is attached to at most one lease, and that lease exists. A key is in `keys` of a
  * lease exactly if #leaseOf maps it to that lease.
@@ -132,13 +135,13 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
 export class LeaseTable {
   readonly #leases = new SeededMap<bigint, MutableLease>();
   readonly #leaseOf = new StringMap<MutableLease>();
-  /** The number of leases of each owner that has some. */
+  /** The number of leases per owner. Owners without leases have no entry. */
   readonly #owned = new Map<string, number>();
-  /** In their order, for commit(). */
+  /** The reattachments that commit() will apply, in order. */
   #reattachments: Reattachment[] = [];
   /** Ids of leases that have changed since takeWrites(). */
   readonly #changed = new SeededSet<bigint>();
-  /** Between the steps of commitInSteps(), the keys of leases are incomplete. */
+  /** True between the steps of commitInSteps(), while the key sets of the leases are incomplete. */
   isCommitting = false;
   /** Counters since the store was opened. */
   granted = 0;

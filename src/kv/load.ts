@@ -39,7 +39,7 @@ export const FRESH_STATE: StateRecord = {
 
 /**
  * The state of an empty store that begins at `revision`. All earlier revisions count as compacted,
- * so a client that continues a watch of another timeline gets an error, and reads its keys again.
+ * so a client that resumes a watch from another timeline gets an error and reads its keys again.
  */
 export function emptyStateAt(revision: number): StateRecord {
   if (revision === FIRST_REVISION) return FRESH_STATE;
@@ -53,7 +53,7 @@ export function stateWrite(state: StateRecord): KvWrite {
   return { table: 'meta', key: STATE_KEY, value: StateRecord.encode(state) };
 }
 
-/** Uses a scan, because only that detects a missing or outdated record. */
+/** Reads the state record with a scan, because only a scan detects a missing or outdated record. */
 export async function loadState(store: Pick<KvStore, 'scan'>): Promise<StateRecord> {
   const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) =>
     StateRecord.decode(record),
@@ -73,7 +73,7 @@ export async function loadTable<T>(
   return records;
 }
 
-/** As `Mvcc.memoryBytes` estimates it. */
+/** The memory of one key, as `Mvcc.memoryBytes` estimates it. */
 export function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number {
   const boxedBytes = modRevision < BOXED_REVISION ? 0 : BOXED_REVISIONS_BYTES;
   return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
@@ -92,8 +92,9 @@ interface LoadedIndex {
 /**
  * Reads all revisions and builds the index.
  *
- * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes meanwhile
- * @param requireMemory called now and then with an estimate of the memory so far. It may throw
+ * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes until its batch is
+ *   sorted
+ * @param requireMemory called periodically with an estimate of the memory used so far. It may throw
  */
 export async function loadIndex(
   store: KvStore,

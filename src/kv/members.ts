@@ -31,16 +31,19 @@ export interface MemberRecord {
   readonly incarnation?: Incarnation | undefined;
   /** Present if the autopilot manages the member. */
   readonly management?: Management | undefined;
-  /** Its `--zone`. Missing or empty if it has none, or has not published it yet. */
+  /** The member's `--zone`. Missing or empty if it has none, or has not published it yet. */
   readonly zone?: string;
-  /** Its `--voters`. Missing or 0 if it is managed by hand, or has not published it yet. */
+  /**
+   * The member's `--voters`. Missing or 0 if it is managed manually, or has not published it yet.
+   */
   readonly votersOption?: number;
 }
 
 /**
  * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. If the
  * process with `incarnation` still runs, or starts later, its data directory was emptied, copied,
- * or put back from an older copy. Numbers of two copies can be equal.
+ * or replaced by an older copy. Two copies can have the same incarnation number, so the ids are
+ * compared too.
  */
 export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
   return (
@@ -49,7 +52,8 @@ export function isSuperseded(incarnation: Incarnation, latest: Incarnation | und
 }
 
 /**
- * Ids, roles and peer URLs as text, to compare two lists of members. Independent of their order.
+ * Formats ids, roles and peer URLs as text, so that two member lists can be compared. The result
+ * does not depend on the order of the members.
  */
 export function membersText(
   members: readonly (Pick<MemberRecord, 'id' | 'peerURLs'> &
@@ -61,7 +65,10 @@ export function membersText(
   return lines.sort().join('\n');
 }
 
-/* In the table `member`: under the id (8 bytes, big-endian) a raftkv.store.Member. */
+/*
+ * A key in the table `member` is the member id (8 bytes, big-endian). The value is a
+ * raftkv.store.Member.
+ */
 const MEMBER_KEY_BYTES = 8;
 
 export function encodeMemberKey(id: bigint): Buffer {
@@ -84,7 +91,7 @@ export function encodeTombstone(id: bigint): Buffer {
  * voters.
  */
 export type MemberChange = {
-  /** Why a self-managed cluster makes the change. Absent if it is made by hand. */
+  /** Why a self-managed cluster makes the change. Absent if an operator makes it. */
   readonly reason?: string;
 } & (
   | {
@@ -102,7 +109,9 @@ export type MemberChange = {
   | { readonly kind: 'announce'; readonly id: bigint; readonly management: Management | undefined }
 );
 
-/** A change that concerns one member. Only the leader itself makes others. */
+/**
+ * A change that concerns a single member. Only the leader itself makes the other kind of change.
+ */
 export type ChangeOfOne = Extract<MemberChange, { readonly id: bigint }>;
 
 /** Describes a change for an error message. */
@@ -122,9 +131,10 @@ export interface MemberList {
 }
 
 /**
- * Checks whether a change is possible; null if it is. The order of the checks is that of etcd.
+ * Returns the reason why a change is not possible, or null if it is possible. The checks run in the
+ * same order as in etcd.
  *
- * A self-managed member may have the URL of another member, because addresses are reused.
+ * A self-managed member may have the same URL as another member, because addresses are reused.
  *
  * @param maxLearners limits the learners that are managed in the same way as the new one
  */
@@ -259,7 +269,7 @@ function changeWithoutReason({ kind, member, voters }: MemberChangeCommand): Mem
 /**
  * The members of the cluster.
  *
- * Invariant: an id is never both that of a member and that of a removed one, and a removed id stays
+ * Invariant: an id never belongs to both a current member and a removed one, and a removed id stays
  * removed.
  */
 export class MemberTable {
@@ -296,8 +306,9 @@ export class MemberTable {
   }
 
   /**
-   * The version of the commands that may be used: the lowest that a member has published, learners
-   * included. It never decreases, because the log may contain such commands already.
+   * The command version that the cluster may use, which is the lowest version that any member has
+   * published, including learners. It never decreases, because the log may already contain commands
+   * of this version.
    */
   get commandVersion(): number {
     return this.#commandVersion;
@@ -307,7 +318,7 @@ export class MemberTable {
     return this.#timeline;
   }
 
-  /** The first id stays. */
+  /** Sets the timeline id, unless it is already set. */
   setTimelineId(id: bigint): void {
     if (this.#timeline.id === 0n) this.#timeline = { ...this.#timeline, id };
   }
@@ -335,9 +346,10 @@ export class MemberTable {
   }
 
   /**
-   * Does nothing if the member is not in the table, for example because it was removed, or if it
-   * has published a later incarnation. This decides between two copies of a data directory, even if
-   * they never reach the same member: the one that publishes first stays.
+   * Records the data that a member publishes. Does nothing if the member is not in the table, for
+   * example because it was removed, or if it has published a later incarnation. This rule decides
+   * between two copies of a data directory, even if they never contact the same member. The copy
+   * that publishes first wins.
    */
   publish({
     id,
@@ -350,7 +362,8 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // The version before this entry counts: an older build still applies the one that raises it.
+    // Uses the command version from before this entry, because an older build also applies the
+    // entry that raises the version.
     const options = this.#commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#raiseCommandVersion();
@@ -358,10 +371,10 @@ export class MemberTable {
   }
 
   /**
-   * Applies a change that is already in force in consensus, so it cannot be rejected.
+   * Applies a change that has already taken effect in Raft, so it cannot be rejected.
    *
-   * @throws Error when the change is not possible: then consensus and this table have different
-   *   members
+   * @throws Error when the change is not possible, which means that Raft and this table disagree
+   *   about the members
    */
   change(change: MemberChange): void {
     const problem = problemOf(change, this.#membership(), Infinity);

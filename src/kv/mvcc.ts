@@ -14,10 +14,16 @@ const recordPool = new BufferPool();
 /** The revision of an empty store. */
 export const FIRST_REVISION = 1;
 
-/** Memory of each change of a key but the newest: 90 bytes for the first, 40 for the others. */
+/**
+ * The average memory of a change that is not the newest one of its key. The first such change needs
+ * 90 bytes, and each further one needs 40.
+ */
 export const OLDER_CHANGE_BYTES = 60;
 
-/** V8 stores a number from here on in an object of its own, and each key has two revisions. */
+/**
+ * V8 stores each number of this size or larger in a separate heap object. Each key has two
+ * revisions that can be affected.
+ */
 export const BOXED_REVISION = 2 ** 31;
 export const BOXED_REVISIONS_BYTES = 2 * 16;
 
@@ -29,7 +35,7 @@ export const NEVER_COMPACTED = -1;
  * commit() makes this revision the current one, or rollback() undoes the changes. A large command
  * does this in several turns of the event loop. Reads in between must use `revision`.
  *
- * Invariant: the only changes above `revision` are those of the command that is being applied, at
+ * Invariant: the only changes above `revision` belong to the command that is being applied, at
  * `revision + 1`. A command that is rejected leaves none, and `revision` rises by one for each
  * committed command that has changed a key.
  */
@@ -49,7 +55,7 @@ export class Mvcc {
   constructor(
     readonly index: KeyIndex,
     readonly records: RevisionStore,
-    /** Contains the attached keys, so put() and delete() update it. */
+    /** The lease table tracks the attached keys, so put() and delete() update it. */
     readonly leases: LeaseTable,
     revision: number,
     compactRevision: number,
@@ -58,14 +64,14 @@ export class Mvcc {
     this.compactRevision = compactRevision;
   }
 
-  /** The current revision: the one of the last command that changed a key. */
+  /** The current revision, which is the revision of the last command that changed a key. */
   get revision(): number {
     return this.#revision;
   }
 
   /**
-   * The revision that the command sees which is being applied: the next one as soon as it has
-   * changed a key.
+   * The revision that is visible to the command being applied. It is the next revision as soon as
+   * that command has changed a key.
    */
   get visibleRevision(): number {
     return this.#changes > 0 ? this.#revision + 1 : this.#revision;
@@ -173,7 +179,7 @@ export class Mvcc {
   removeCompacted(key: KeyString, history: KeyHistory, kept: number, limit: number): void {
     const count = Math.min(kept, limit);
     this.counts.compacted += count;
-    // The oldest first, so that the store contains a valid history after a crash.
+    // Removes the oldest change first, so that the store contains a valid history after a crash.
     for (let position = 0; position < count; position++) {
       this.records.remove(history.main(position), history.sub(position), history.bytes(position));
     }

@@ -22,7 +22,7 @@ export interface Revision {
  */
 export type Table = 'revision' | 'member' | 'lease' | 'auth' | 'alarm' | 'meta' | 'upload';
 
-/** `value` null removes the key. */
+/** A write to the store. A null `value` removes the key. */
 export interface KvWrite {
   readonly table: Table;
   readonly key: Buffer;
@@ -38,9 +38,9 @@ export interface KvStore {
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
    * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves.
-   * `writes` may be millions, and is read once, when the earlier calls are complete. A key of
-   * `revision` or `upload` may be put only if it does not exist, and removed only if it does. Other
-   * keys may occur once per call.
+   * `writes` may have millions of elements, and is iterated once, after the earlier calls are
+   * complete. A key of `revision` or `upload` may be put only if it does not exist, and removed
+   * only if it does. Other keys may occur once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
   /**

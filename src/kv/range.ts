@@ -17,10 +17,13 @@ import { encodeRangeBody, joinInSteps } from './wire/responses.js';
 const EMPTY_RANGE: Buffer = encodeRangeBody([], false, 0);
 const ONE_KEY: Buffer = encodeRangeBody([], false, 1);
 
-/** A key is found in the index, and then read. */
+/** Each key costs two reads: a lookup in the index, and a read of its record. */
 const READS_PER_KEY = 2;
 
-/** The bytes of one step, for which other requests wait. More steps make a list slower. */
+/**
+ * The most bytes that one step reads. Other requests wait during a step, but smaller steps make
+ * listing a range slower.
+ */
 const READ_STEP_BYTES = 128 * 1024;
 
 /** A large range encodes the keys that it has collected when they reach one of these limits. */
@@ -33,13 +36,13 @@ const ENCODE_AFTER_KEYS = 3000;
  */
 export interface SteppedRange {
   /**
-   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Null: call again. The
-   * result is returned once, and closes the range.
+   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Returns null if it must be
+   * called again. The call that returns the result also closes the range.
    *
    * @throws KvError
    */
   step(maxKeys: number, slice?: Slice): KvResult | null;
-  /** Bytes that were read so far. The partial result is not larger. */
+  /** The bytes read so far, which is an upper bound on the size of the partial result. */
   readonly readBytes?: number;
   /** Cancels the range. Does nothing if it has ended. */
   close(): void;
@@ -82,7 +85,10 @@ export class PinnedRead implements SteppedRange {
   }
 }
 
-/** A class, because closures would cost each get three more objects. */
+/**
+ * A read whose result is already known. It is a class because closures would allocate three more
+ * objects for each get.
+ */
 class CompleteRead implements SteppedRange {
   constructor(private readonly result: KvResult) {}
 
@@ -158,8 +164,8 @@ const MAX_INSERTED_KEYS = 4;
 type SortField = number | Buffer;
 
 /**
- * A key that waits to be sorted. It has no position, because a compaction shifts the positions of a
- * history.
+ * A key that waits to be sorted. Its position in the history is not stored, because a compaction
+ * shifts the positions.
  */
 interface SelectedKey {
   readonly key: KeyString;
@@ -167,18 +173,21 @@ interface SelectedKey {
   readonly sortBy: SortField;
 }
 
-/** Scans the index and reads the values: in key order during the scan, otherwise after the sort. */
+/**
+ * Scans the index and reads the values. If the result is in key order, the values are read during
+ * the scan. Otherwise they are read after sorting.
+ */
 class RangeRead {
   /**
-   * The number of keys in the range. The index knows it only for the newest revision; null: the
-   * scan must visit them all.
+   * The number of keys in the range. The index knows it only for the newest revision. If it is
+   * null, the scan must visit all keys to count them.
    */
   readonly #indexCount: number | null = null;
   #scanCount = 0;
   #selected: SelectedKey[] = [];
   /**
-   * The response so far: encoded parts, and the keys after them. Many single keys would keep the
-   * garbage collector busy.
+   * The response so far, as encoded parts followed by the keys that are not in a part yet. Keeping
+   * every key as a separate object would keep the garbage collector busy.
    */
   readonly #parts: Buffer[] = [];
   readonly #kvs: Buffer[] = [];
@@ -212,11 +221,12 @@ class RangeRead {
     if (this.#selected.length > 1) yield* this.#sort();
     for (const { key, history, sortBy } of this.#selected) {
       if (budget.isOver) yield;
-      // The record is read again, also for keys_only.
+      // When sorting by value, the record is read again, even for keys_only.
       if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0);
       this.#add(key, history, history.positionAt(at));
     }
-    // A transaction keeps its finished ranges, and their values would fill the memory.
+    // Releases the selected keys, because a transaction keeps its finished ranges and their values
+    // would fill the memory.
     this.#selected = [];
     const last = encodeRangeBody(
       this.#kvs.splice(0),
@@ -259,7 +269,10 @@ class RangeRead {
     }
   }
 
-  /** With a small limit, as in the queue of a lock, keeps only the first keys, in their order. */
+  /**
+   * Collects a key for sorting. With a small limit, as in a lock's queue, only the first keys are
+   * kept, in sorted order.
+   */
   #select(key: KeyString, history: KeyHistory, sortBy: SortField): void {
     const selected = this.#selected;
     const { limit } = this.request;
@@ -298,8 +311,8 @@ class RangeRead {
   }
 
   /**
-   * Keeps one key more than the limit. Equal keys stay in key order, also if the order is
-   * descending.
+   * Sorts the selected keys and keeps one more than the limit. Keys that compare equal stay in key
+   * order, even if the sort order is descending.
    */
   *#sort(): Steps<void> {
     const { limit } = this.request;
@@ -308,7 +321,7 @@ class RangeRead {
     this.#selected = limit > 0 ? sorted.slice(0, limit + 1) : sorted;
   }
 
-  /** Adds a key to the response, unless that has reached the limit of the request. */
+  /** Adds a key to the response, unless the response has reached the request's limit. */
   #add(key: KeyString, history: KeyHistory, position: number): void {
     this.#more = this.request.limit > 0 && this.#addedKeys === this.request.limit;
     if (this.#more) return;
@@ -331,9 +344,9 @@ function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
 }
 
 /**
- * The number of keys to collect. With a limit, one more, to find out whether there are more keys.
- * Sorting needs all keys of the range. But as in etcd, a sort target without an order and without
- * filters sorts only the first keys.
+ * The number of keys to collect. With a limit, one extra key is collected to find out whether there
+ * are more keys. Sorting needs all keys of the range. But as in etcd, a sort target without an
+ * order and without filters sorts only the first keys.
  */
 function keysToCollect(request: RangeRequest): number {
   if (request.countOnly) return 0;
@@ -404,8 +417,8 @@ const PART_VISITED_KEYS = 10_000;
 const PART_BYTES = 1024 * 1024;
 
 /**
- * A part of a large range. It does not know the total count, which would need a visit of the whole
- * range for each part.
+ * A part of a large range. It does not include the total count, because that would require visiting
+ * the whole range for each part.
  */
 export interface RangePart {
   /** The current revision. */

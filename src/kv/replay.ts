@@ -3,10 +3,10 @@ import { decodeOrRefuse } from './commands.js';
 import type { KvStateMachine } from './state-machine.js';
 
 /**
- * Applies entries to the state machine of a member that does not run, and flushes it. They need not
- * be committed, so the result must never return to its cluster.
+ * Applies entries to the state machine of a stopped member, and flushes it. The entries may be
+ * uncommitted, so the resulting state must never rejoin its cluster.
  *
- * @param entries those after `kv.appliedIndex`
+ * @param entries the entries after `kv.appliedIndex`
  * @param requireVersion throws unless this build can apply commands of that version
  * @param reopen completes a restore in the store, and opens the state machine again
  * @returns the state machine with all entries

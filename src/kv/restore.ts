@@ -6,14 +6,20 @@ import { KvError } from './errors.js';
 import type { LeaseTable } from './lease-table.js';
 import type { KvWrite } from './ports.js';
 
-/** The size of the records of an upload. A reader of the backup needs one for each page. */
+/** The size of each record of an upload. A reader of the backup loads one record for each page. */
 export const BLOCK_BYTES = 32 * 1024;
-/** A restore ends when its command has not renewed the lease for this time. */
+/**
+ * A restore is cancelled if the command that drives it does not renew the lease for this many
+ * seconds.
+ */
 const RESTORE_TTL_SECONDS = 30;
 /** A later time would raise the revision above 2^52. */
 const MAX_TIME_MS = 2 ** 42;
 
-/** In the table `upload`: under its number (8 bytes, big-endian) a block of the backup. */
+/**
+ * A key in the table `upload` is a block number (8 bytes, big-endian). The value is that block of
+ * the backup.
+ */
 export function blockKey(block: number): Buffer {
   const key = Buffer.allocUnsafe(8);
   key.writeBigUInt64BE(BigInt(block));
@@ -27,12 +33,12 @@ export function* removalsOf({ receivedBytes }: Upload): Iterable<KvWrite> {
 }
 
 /**
- * The restore of a backup into a running cluster (docs/decisions/0041). The backup arrives in the
- * log, part by part, while writes are refused. After the step FINISH, the member must flush the
+ * The restore of a backup into a running cluster (docs/design/backups.md). The backup arrives in
+ * the log, part by part, while writes are refused. After the step FINISH, the member must flush the
  * state machine, call `completeRestore` on its store, and open it again. Each step can be repeated.
  *
- * Invariant: an upload exists only as long as the lease with its id. The table has exactly the
- * blocks of its received bytes.
+ * Invariant: an upload exists only as long as the lease with its id. The table contains exactly the
+ * blocks that were received for that upload.
  */
 export class RestoreTable {
   #writes: KvWrite[] = [];
@@ -76,7 +82,7 @@ export class RestoreTable {
     }
   }
 
-  /** Must be called after each command. */
+  /** Discards the upload if its lease no longer exists. Must be called after each command. */
   endWithLease(): void {
     if (this.upload === undefined || this.leases.find(this.upload.id)) return;
     for (const removal of removalsOf(this.upload)) this.#writes.push(removal);

@@ -24,7 +24,7 @@ export const MAX_REPLY_BYTES = 2 ** 31 - 1 - 1024;
  */
 export const MAX_TXN_REPLY_BYTES = 128 * 1024 * 1024;
 
-/** The most bytes that tag and length of a field take. */
+/** The maximum number of bytes for the tag and the length of a field. */
 export const FIELD_BYTES = 6;
 
 /** Limits the size of a response while it is built. */

@@ -1,6 +1,6 @@
 /**
- * The cache discards one of so many segments at a time. A record that is larger than a segment is
- * not cached.
+ * The number of segments in the cache, which discards one segment at a time. A record that is
+ * larger than a segment is not cached.
  */
 const SEGMENTS = 32;
 const BYTES_PER_SLOT = 128;
@@ -15,22 +15,22 @@ const HEAD_BYTES = 16;
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 
 /**
- * The latest records that have cost a read of the store: see RevisionStore.read. They are copied
- * into a few large buffers: with an object for each, the garbage collector would need more time
- * than the cache saves.
+ * Caches the records that were most recently read from the store (see RevisionStore.read). They are
+ * copied into a few large buffers, because one object per record would cost the garbage collector
+ * more time than the cache saves.
  */
 export class RevisionCache {
   readonly #segmentBytes: number;
   /** A ring. A segment is replaced and never overwritten, so views stay valid. */
   readonly #segments: Buffer[] = [];
   /**
-   * A hash table with the address of the last record of each hash. Addresses count the bytes of all
-   * segments there have been.
+   * A hash table that holds the address of the latest record for each hash. An address is a byte
+   * offset across all segments that were ever allocated.
    */
   #slots: Float64Array | null = null;
   /**
-   * The number of the segment that is being filled. It starts so high that the 0 of an empty slot
-   * is a discarded address.
+   * The number of the segment that is being filled. It starts high enough that address 0, which an
+   * empty slot contains, lies in a discarded segment.
    */
   #newest = SEGMENTS;
   #freeBytes = 0;

@@ -10,7 +10,7 @@ import type { KvStore, KvWrite, Revision } from './ports.js';
  *           number of its changes (1)
  *   value   for each change: main (8), sub (4), length (4), mvccpb.KeyValue
  *
- * A chunk only loses changes, and gets another key then. So the value of a key never changes, as
+ * A chunk can only lose changes, and then gets a new key. The value of a key thus never changes, as
  * KvStore requires.
  */
 export const REVISION_BYTES = 12;
@@ -98,7 +98,7 @@ export function* chunkWrites(changes: Iterable<StoredChange>): Iterable<KvWrite>
   if (chunk[0]) yield write(chunk[0]);
 }
 
-/** The numbers of a key in RevisionChunks.#keys. */
+/** The offsets of the fields of one chunk in RevisionChunks.#keys. */
 const MAIN = 0;
 const SUB = 1;
 const COUNT = 2;
@@ -109,13 +109,13 @@ const STRIDE = 4;
 const CHUNK_OVERHEAD_BYTES = 32;
 
 /**
- * Finds and removes the changes in the store. Has the keys of all chunks in memory, because LevelDB
- * cannot search synchronously.
+ * Finds and removes the changes in the store. Keeps the keys of all chunks in memory, because
+ * LevelDB cannot search synchronously.
  */
 export class RevisionChunks {
   /**
-   * In ascending order. The position of a chunk is that of its first number. A deleted chunk stays
-   * for a while, with the count 0.
+   * The chunk keys in ascending order. A chunk's position is the index of its first field. A
+   * deleted chunk remains in the array for a while, with a count of 0.
    */
   #keys = new Float64Array(STRIDE);
   #end = 0;
@@ -184,15 +184,16 @@ export class RevisionChunks {
   }
 
   /**
-   * The argument for KvStore.write, which reads it when all earlier writes are in the store.
+   * Builds the argument for KvStore.write, which iterates it once all earlier writes are in the
+   * store.
    *
-   * @param removed changes of these writes
+   * @param removed the changes to remove, which those earlier writes have stored
    */
   *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
     this.#replaced.clear();
     if (this.#deletedChunks * STRIDE > this.#end / 2) this.#forgetDeleted();
     const byChunk = groupBy(removed, ({ main, sub }) => this.#positionOf(main, sub));
-    // LevelDB is faster in the order of the keys.
+    // LevelDB is faster when the writes are in key order.
     for (const position of Uint32Array.from(byChunk.keys()).sort()) {
       yield* this.#remove(position, byChunk.get(position)!);
     }
@@ -206,7 +207,8 @@ export class RevisionChunks {
     const deletion: KvWrite = { table: 'revision', key: this.#keyAt(position), value: null };
     const isKept = (change: Revision) =>
       !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
-    // So a large value, which is alone in its chunk, is removed without a read.
+    // Removing a whole chunk needs no read. This helps with a large value, which is alone in its
+    // chunk.
     const isAll = removed.length === this.#keys[position + COUNT];
     const kept = isAll ? [] : decodeChunk(this.#read(position)).filter(isKept);
     this.#keys[position + COUNT] = kept.length;
@@ -235,7 +237,8 @@ export class RevisionChunks {
   #read(position: number): Buffer {
     const key = this.#keyAt(position);
     const former = this.#replaced.get(position);
-    // The former key first: another thread can complete the write between the two reads.
+    // Tries the former key first, because another thread can complete the write between the two
+    // reads.
     const chunk = (former && this.store.get('revision', former)) ?? this.store.get('revision', key);
     if (!chunk) {
       throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');

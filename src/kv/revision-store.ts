@@ -8,14 +8,15 @@ import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revisi
 import { encodeKeyValue } from './wire/key-value.js';
 
 /**
- * What a removal counts in pendingBytes. Less makes batches larger; more rewrites the same chunk in
- * more batches.
+ * How many bytes a removal adds to pendingBytes. A smaller value makes batches larger, and a larger
+ * value causes the same chunk to be rewritten in more batches.
  */
 const REMOVAL_BYTES = 256;
 
 /**
- * A larger record is about alone in its chunk, and the operating system caches that. A copy saves
- * little then, so only reads of single keys keep such records, in a small cache of their own.
+ * A record above this size is usually alone in its chunk, and the operating system caches the
+ * chunk. Caching a copy saves little, so such records are cached only when a single key is read,
+ * and in a separate small cache.
  */
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
@@ -33,17 +34,20 @@ export function storedBytes(record: Buffer): number {
 export interface RecordTotals {
   readonly count: number;
   readonly bytes: number;
-  /** No record is larger. */
+  /** An upper bound on the size of a single record. */
   readonly largestBytes: number;
 }
 
 /**
- * A record that is not in the store yet. For a deletion only its key, which the index has in memory
- * anyway: a command can delete millions of keys.
+ * A record that is not in the store yet. A deletion is represented by its key alone, which the
+ * index keeps in memory anyway, because one command can delete millions of keys.
  */
 type Unflushed = Buffer | KeyString;
 
-/** Most revisions have one record. An array for it would add two objects to each write. */
+/**
+ * The unflushed records of one revision. Most revisions have a single record, and wrapping it in an
+ * array would allocate two more objects for each write.
+ */
 type UnflushedRevision = Unflushed | Unflushed[];
 
 function listOf(revision: UnflushedRevision = []): Unflushed[] {
@@ -57,14 +61,14 @@ function recordOf(unflushed: Unflushed, main: number): Buffer {
 /** Changes to write to the store. Pass the batch to flushed() afterwards. */
 export interface RevisionBatch {
   readonly writes: Iterable<KvWrite>;
-  /** The last revision in it. */
+  /** The last revision in the batch. */
   readonly through: number;
   readonly bytes: number;
 }
 
 /**
- * Encodes each change when it is needed: all of them together would need several times the memory
- * of the records.
+ * Encodes each change only when it is needed, because encoding all of them at once would take
+ * several times the memory of the records.
  */
 function* changesOf(
   revisions: readonly UnflushedRevision[],
@@ -143,7 +147,7 @@ export class RevisionStore implements RecordTotals {
     return this.#bytes;
   }
 
-  /** Does not decrease when a record is removed. */
+  /** The size of the largest record so far. It does not decrease when a record is removed. */
   get largestBytes(): number {
     return this.#largestBytes;
   }
@@ -204,16 +208,16 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * The encoded KeyValue of a change, which must exist. A view into a large buffer: copy it to keep
-   * it.
+   * The encoded KeyValue of a change, which must exist. The result is a view into a large buffer,
+   * so the caller must copy it to keep it.
    *
-   * @param isScan it is one of many records that a range reads
+   * @param isScan whether this is one of many records that a range reads
    * @throws DamagedStoreError
    */
   read(main: number, sub: number, isScan = false): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // Only what has cost a read of the store is cached. Its neighbours in the chunk follow one by
-    // one, if they are read again.
+    // A record is cached only if it required a read of the store. The other records of its chunk
+    // are cached one at a time, if they are read again later.
     const known = this.#cached(main, sub) ?? this.#chunks.findInLast(main, sub);
     if (known) return known;
     const record = this.#load(main, sub);
@@ -222,8 +226,8 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * Like read(), but does not change the cache, which a hash or the history of a watch would
-   * replace completely. The caller may keep the result.
+   * Like read(), but does not add to the cache, because computing a hash or reading the history for
+   * a watch would evict everything in it. The caller may keep the result.
    */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
@@ -258,7 +262,7 @@ export class RevisionStore implements RecordTotals {
     return { writes, through: end - 1, bytes };
   }
 
-  /** The batch and all earlier ones are in the store. */
+  /** Called once the batch and all earlier ones are in the store. */
   flushed(batch: RevisionBatch): void {
     this.#batchBytes -= batch.bytes;
     if (batch.through < this.#unflushedFrom) return;

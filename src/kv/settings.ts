@@ -4,7 +4,10 @@ import type { Member } from '../rpc/generated/raftkv.store.js';
 export interface ClusterSettings {
   /** How many members should vote. 0 until all voters have published their `--voters`. */
   readonly voters: number;
-  /** The latest `--voters` that all members had. Only another one changes `voters`. */
+  /**
+   * The latest `--voters` value that all members agreed on. Agreement changes `voters` only if the
+   * members agree on a different value than this one.
+   */
   readonly agreedVotersOption: number;
 }
 
@@ -13,8 +16,9 @@ export const NO_SETTINGS: ClusterSettings = { voters: 0, agreedVotersOption: 0 }
 type Publication = Pick<Member, 'isLearner'> & Partial<Pick<Member, 'votersOption' | 'management'>>;
 
 /**
- * The settings after the members have changed. The cluster adopts a new `--voters` when all its
- * members have it. So a rolling restart changes the number, and a single replica does not.
+ * Returns the settings after the members have changed. The cluster adopts a new `--voters` value
+ * once all its members have it. A rolling restart therefore changes the number of voters, but
+ * restarting a single replica does not.
  */
 export function settingsAfter(
   settings: ClusterSettings,
@@ -22,12 +26,13 @@ export function settingsAfter(
 ): ClusterSettings {
   const voters = members.filter(({ isLearner }) => !isLearner);
   if (voters.some(({ votersOption }) => !votersOption)) return settings;
-  // A member that has stopped may never return, as after a deployment was scaled down.
+  // Stopping members are ignored because they may never return, for example after a deployment was
+  // scaled down.
   const options = members
     .filter(({ management }) => !management?.isStopping)
     .flatMap(({ votersOption }) => votersOption || []);
   const [option = 0] = options;
-  // The last replica that remains, or that runs, does not speak for all.
+  // The last remaining or last running replica must not decide for the whole cluster.
   const isAlone = options.length === 1 && members.length > 1;
   const areEnough = options.length > settings.voters / 2 && !isAlone;
   const isAgreed = areEnough && options.every((one) => one === option);

@@ -52,8 +52,8 @@ export interface KvStateMachineOptions {
  * memory until flush(). After a crash they are applied again from the log.
  *
  * Invariant: the store holds the effects of exactly the entries through the applied index that it
- * records, and never a part of a command. After a failure that may have left a part in memory, no
- * flush begins.
+ * records, and never a partially applied command. After a failure that may have left partial
+ * changes in memory, no flush begins.
  */
 export class KvStateMachine {
   readonly #store: KvStore;
@@ -69,9 +69,9 @@ export class KvStateMachine {
   /** The applied index in the store. */
   #flushedIndex: number;
   readonly #onDamage: (error: Error) => Error;
-  /** The current step of the command that is being applied. */
+  /** The budget for the current step of the command that is being applied. */
   readonly #budget = new StepBudget(0);
-  /** The command that is applied in several steps; null: none. */
+  /** The remaining steps of the command that is being applied, or null if there is none. */
   #applying: Steps<ApplyOutcome> | null = null;
   /**
    * Set when the state machine has failed or is closed. Then nothing may be written to the store.
@@ -105,7 +105,7 @@ export class KvStateMachine {
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms, restore }, onDamage);
   }
 
-  /** The only way to the tables from outside, for tests. No other code may call it. */
+  /** Gives tests access to the private tables. No other code may call it. */
   static inspect(machine: KvStateMachine) {
     return { mvcc: machine.#mvcc, auth: machine.#auth };
   }
@@ -139,12 +139,15 @@ export class KvStateMachine {
     return this.#appliedTerm;
   }
 
-  /** 1 before the first change, unless the store began with `emptyStateAt`. */
+  /**
+   * The current revision. It is 1 before the first change, unless the store began with
+   * `emptyStateAt`.
+   */
   get revision(): number {
     return this.#mvcc.revision;
   }
 
-  /** Reads below it fail. -1 before the first compaction. */
+  /** Reads below this revision fail. It is -1 before the first compaction. */
   get compactRevision(): number {
     return this.#mvcc.compactRevision;
   }
@@ -165,7 +168,8 @@ export class KvStateMachine {
   }
 
   /**
-   * Whether the store lacks an applied entry, whatever it has changed, or a step of a compaction.
+   * Whether there is anything to flush: an applied entry, even one that changed nothing, or a
+   * compaction step.
    */
   get hasChanges(): boolean {
     return this.#appliedIndex > this.#flushedIndex || this.pendingBytes > 0;
@@ -208,17 +212,20 @@ export class KvStateMachine {
     return this.#alarms;
   }
 
-  /** The id of the restore that is under way, and of its lease. */
+  /** The id of the restore in progress, which is also the id of its lease. */
   get restoreId(): bigint | undefined {
     return this.#tables.restore.upload?.id;
   }
 
-  /** Then no other entry may be applied, and nothing may be read. See RestoreTable. */
+  /**
+   * Whether an uploaded backup is waiting to replace the data. If so, no further entry may be
+   * applied and nothing may be read. See RestoreTable.
+   */
   get isRestoreDue(): boolean {
     return this.#tables.restore.isDue;
   }
 
-  /** Checks the permissions of `caller`; null while authentication is disabled. */
+  /** Returns the permission checker for `caller`, or null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null {
     return callerPermissions(this.#auth, caller, this.#mvcc.leases);
   }
@@ -287,7 +294,8 @@ export class KvStateMachine {
     try {
       body = execute(command, { index, term }, this.#mvcc, this.#tables, budget);
     } catch (error) {
-      // Nothing has changed: only the steps of a command can fail after a change.
+      // Nothing needs to be rolled back, because only a command that runs in steps can fail after
+      // it has made a change.
       const refusal = asKvError(error);
       if (refusal === null) {
         this.#failure ??= asError(error);
@@ -312,19 +320,20 @@ export class KvStateMachine {
     return this.#applying.next().value ?? null;
   }
 
-  /** Whether a command is applied in several steps, and not complete. */
+  /** Whether a command that takes several steps is still being applied. */
   get isApplying(): boolean {
     return this.#applying !== null;
   }
 
   /**
-   * Whether such a command is changing the keys of leases. Reads of these must wait for its end.
+   * Whether the command being applied is changing the keys of leases. Reads of a lease's keys must
+   * wait until the command completes.
    */
   get isAttaching(): boolean {
     return this.isApplying && this.#mvcc.leases.isCommitting;
   }
 
-  /** What a write would cost now, for the check before its proposal. */
+  /** Estimates what a write would cost now, so that it can be checked before it is proposed. */
   costOf(write: Write): WriteCost {
     return costOfWrite(this.#mvcc.index, write, this.#mvcc.records);
   }
@@ -345,7 +354,7 @@ export class KvStateMachine {
     return readRangePart(this.#mvcc, request);
   }
 
-  /** Executes a read-only transaction in steps, as openRange(). */
+  /** Executes a read-only transaction in steps, like openRange(). */
   openTxn(request: TxnRequest): SteppedRange {
     this.#expectSound();
     return openReadOnlyTxn(this.#mvcc, request);
@@ -360,16 +369,18 @@ export class KvStateMachine {
     }
   }
 
-  /** Hashes the keys in steps, as openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
+  /**
+   * Hashes the keys in steps, like openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
+   */
   openHash(revision: number): HashRead {
     this.#expectSound();
     return new HashRead(this.#mvcc, revision);
   }
 
   /**
-   * Runs one step of the compaction: reads up to `maxKeys` keys and removes up to as many
-   * revisions. The next flush writes the removals. Waits while an open range or hash needs the
-   * revisions, and while a command is being applied.
+   * Runs one step of the compaction: reads up to `maxKeys` keys and removes up to `maxKeys`
+   * revisions. The next flush writes the removals. Does nothing while an open range or hash needs
+   * the revisions, and while a command is being applied.
    *
    * @returns whether work remains
    */
@@ -429,7 +440,7 @@ export class KvStateMachine {
       this.#advance(index, term);
       return outcome;
     } catch (error) {
-      // Some of its changes remain, so nothing may be flushed any more.
+      // Some of the command's changes remain in memory, so nothing may be flushed from now on.
       this.#failure ??= asError(error);
       throw error;
     } finally {

@@ -2,8 +2,7 @@ import { ENDLESS } from '../admission/turn-scheduler.js';
 
 /**
  * Work that is done in steps, so that it does not block the event loop. It yields at the end of
- * each step. Reads must not depend on the number of steps, and neither must the result of a
- * command.
+ * each step. The result of a read or a command must not depend on the number of steps.
  */
 export type Steps<T> = Generator<undefined, T, undefined>;
 
@@ -15,7 +14,10 @@ export class StepBudget {
   #keysLeft: number;
   #bytesLeft = STEP_BYTES;
   #slice = ENDLESS;
-  /** Bytes of all steps. Those of a command must be the same on all members: they can reject it. */
+  /**
+   * The bytes spent in all steps so far. For a command, the count must be the same on all members,
+   * because it can cause the command to be rejected.
+   */
   spentBytes = 0;
 
   constructor(maxKeys: number) {
@@ -29,8 +31,8 @@ export class StepBudget {
   /**
    * Begins the next step.
    *
-   * @param slice ends the step early. A value can take milliseconds on a slow disk, or while V8
-   *   does a part of a garbage collection for each new buffer
+   * @param slice ends the step early. Reading one value can take milliseconds on a slow disk, or
+   *   while V8 does some garbage collection work for each new buffer
    */
   renew(maxKeys: number, slice = ENDLESS, maxBytes = STEP_BYTES): void {
     this.#slice = slice;
@@ -43,14 +45,15 @@ export class StepBudget {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
     this.spentBytes += bytes;
-    // Visiting a key that is not returned takes little longer than reading the clock.
+    // The clock is checked only if bytes were spent, because visiting a key that is not returned
+    // takes barely longer than reading the clock.
     if (bytes > 0 && this.#slice.isOver) this.#keysLeft = 0;
   }
 }
 
 /** Lists up to this length are sorted in one piece. */
 const MAX_SORTED_AT_ONCE = 4096;
-/** Moving a sorted key is this much faster than reading it. */
+/** This many moves of a sorted key count as one key read in the budget. */
 const MOVES_PER_KEY = 16;
 
 /**

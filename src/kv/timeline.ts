@@ -2,17 +2,29 @@
 import type { Logger } from '../lib/logger.js';
 import type { StateRecord } from '../rpc/generated/raftkv.store.js';
 
-/** A member that has missed more repairs is not recognized as a former one. */
+/**
+ * The number of ancestors that are recorded. A member that has missed more repairs than this is not
+ * recognized as a former member.
+ */
 const MAX_ANCESTORS = 16;
-/** For `restoredFrom` and for `restores`. Each batch of changes writes them with the state. */
+/**
+ * The maximum length of `restoredFrom` and `restores`. Both lists are part of the state record,
+ * which is written with every batch.
+ */
 const MAX_PAST_TIMELINES = 8;
-/** The assumed limit of a cluster, on average since its revision was last raised. */
+/**
+ * The highest write rate that a cluster is assumed to reach, averaged over the time since its
+ * revision was last raised.
+ */
 const MAX_WRITES_PER_SECOND = 100_000;
 /** The start of 2025. */
 const EPOCH_MS = 1_735_689_600_000;
-/** Lua's JSON writes 14 digits. The clock reaches this in the year 2056. */
+/**
+ * Lua's JSON encoder writes at most 14 digits. Revisions derived from the clock reach this value in
+ * the year 2056.
+ */
 const LONG_REVISION = 10 ** 14;
-/** What is added to a revision that is ahead of the clock. */
+/** The amount that is added to a revision that is ahead of the clock. */
 const FALLBACK_RAISE = 1_000_000_000;
 
 /** The replicated part of Timeline in src/member/identity/cluster-identity.ts. */
@@ -23,13 +35,15 @@ export interface TimelineRecord {
   /** See StateRecord in proto/store.proto. */
   readonly ancestorAuthVersions: readonly number[];
   /**
-   * The timelines of the backups that the cluster has restored, and those that it passed over. They
-   * are not `ancestors`, because their members may be alive with newer data, and must not give way.
+   * The timelines of the backups that the cluster has restored, and the timelines that it skipped.
+   * They are not `ancestors`, because their members may still be running with newer data and must
+   * not give those data up.
    */
   readonly restoredFrom: readonly bigint[];
   /**
-   * The descendants of `id` that restores into the running cluster have begun, the newest first.
-   * The log continues in them, so members still compare `id`. Backups name the newest.
+   * The descendants of `id` that were started by restoring a backup into the running cluster,
+   * newest first. The log continues across such restores, so members still compare `id`. Backups
+   * record the newest descendant.
    */
   readonly restores: readonly bigint[];
 }
@@ -57,7 +71,10 @@ export function timelineFields(timeline: TimelineRecord) {
   };
 }
 
-/** The timeline that backups name, and then its past, the parent first. Each appears once. */
+/**
+ * Returns the timeline that backups record, followed by the earlier timelines, parent first. Each
+ * appears once.
+ */
 export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigint[] {
   const { restores, id, ancestors, restoredFrom } = timeline;
   return [...new Set([...restores, id || clusterId, ...ancestors, ...restoredFrom])];
@@ -72,8 +89,8 @@ export type TimelineCause =
   | { readonly kind: 'liveRestore'; readonly id: bigint; readonly from: bigint };
 
 /**
- * Returns the first state of a timeline. If the revision jumps, all earlier ones count as
- * compacted, so that a client which continues a watch gets an error and reads its keys again.
+ * Returns the first state of a timeline. If the revision jumps, all earlier revisions count as
+ * compacted, so that a client that resumes a watch gets an error and reads its keys again.
  */
 export function beginTimeline(
   state: StateRecord,
@@ -103,7 +120,7 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
         ...[...parent.restores, parent.id].map((id) => ({ id, authVersion: cause.authVersion })),
         ...parent.ancestors.map((id, place) => ({ id, authVersion: versions[place] ?? 0 })),
       ]
-        // A repair is repeated after a crash, and then finds its own ID.
+        // A repair that is repeated after a crash finds its own ID in the list.
         .filter(({ id }) => id !== 0n && id !== cause.id)
         .slice(0, MAX_ANCESTORS);
       return {
@@ -117,11 +134,12 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
 }
 
 /**
- * The revision at which a new timeline continues. It does not know all revisions that the earlier
- * ones have used, and the same backup may be restored twice, but fencing tokens must keep rising.
- * So the revision jumps to a number that grows with the time, faster than a cluster can write.
+ * Returns the revision at which a new timeline continues. Fencing tokens must keep rising, but the
+ * new timeline does not know every revision that earlier timelines used, and the same backup may be
+ * restored twice. The revision therefore jumps to a number that is derived from the clock and grows
+ * faster than a cluster can write.
  *
- * @param known the highest known revision of the earlier timeline. 0: none
+ * @param known the highest known revision of the earlier timeline, or 0 if none is known
  * @param nowMs milliseconds since 1970
  */
 export function raisedRevision(known: number, nowMs: number, logger: Logger): number {

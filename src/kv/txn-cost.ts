@@ -16,27 +16,40 @@ import type { RecordTotals } from './revision-store.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /*
- * A small transaction can cost much: it can copy large values, and visit all keys thousands of
- * times. Every member does that while all other writes wait, and again when it replays its log. So
- * the cost is checked before the proposal, and again when the transaction is applied, because the
- * keys may have changed. These limits are part of the state machine: see COMMAND_VERSION.
+ * A small transaction can be expensive, because it can copy large values and visit all keys
+ * thousands of times. Every member does this work while all other writes wait, and repeats it when
+ * it replays its log. The cost is therefore checked before the proposal. It is checked again when
+ * the transaction is applied, because the keys may have changed. These limits are part of the state
+ * machine (see COMMAND_VERSION).
  */
 
-/** Existing values that puts with `ignore_value` write again. More than any single value. */
+/**
+ * The limit on existing values that puts with `ignore_value` write again. It is larger than any
+ * single value.
+ */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
-/** Keys in the ranges of all conditions and operations. */
+/** The limit on the number of keys in the ranges of all conditions and operations. */
 const MAX_VISITED_KEYS = 5_000_000;
-/** In a larger store, the limit is so many times its keys. */
+/** In a large store, the limit on visited keys rises to this multiple of its key count. */
 const MAX_VISITS_OF_ALL_KEYS = 2;
-/** All that a transaction reads and writes. This is known only while it is applied. */
+/**
+ * The limit on all bytes that a transaction reads and writes. The total is known only while the
+ * transaction is applied.
+ */
 const MAX_TXN_BYTES = 512 * 1024 * 1024;
 
 export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 
-/** Keys whose sizes are added up for one transaction, and at least for each of its ranges. */
+/**
+ * How many keys are measured to estimate the size of one transaction, and the minimum number that
+ * is measured for each of its ranges.
+ */
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
-/** A range that cannot read more, such as the first key of a lock's queue, is not measured. */
+/**
+ * A range that cannot read more than this many bytes, such as a read of the first key in a lock's
+ * queue, is not measured.
+ */
 const UNMEASURED_BYTES = 16 * 1024;
 
 /** What a write costs beyond the size of its request. */
@@ -64,9 +77,9 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
         };
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
-  // Each client of a busy lock passes all keys that its queue has had since the last compaction.
-  // That must not limit the number of waiting clients, so deleted keys count from their second
-  // visit.
+  // Each client of a busy lock visits every key that the lock's queue has had since the last
+  // compaction. This must not limit the number of waiting clients, so deleted keys count only from
+  // their second visit.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -79,8 +92,8 @@ function copiedBytesOf(index: KeyIndex, key: KeyString): number {
 }
 
 /**
- * Null: the transaction is within the limits. Like `TxnCost.refusal`, but most transactions have
- * too few ranges to exceed the limit, and their keys need not be counted.
+ * Returns null if the transaction is within the limits. Like `TxnCost.refusal`, but avoids counting
+ * keys in the common case that the transaction has too few ranges to exceed the limit.
  */
 export function refusalOfTxn(
   index: KeyIndex,
@@ -92,7 +105,7 @@ export function refusalOfTxn(
   return mayExceed ? new TxnCost(index, txn, countsDeleted, isCounted).refusal : null;
 }
 
-/** The number of ranges of several keys. Infinity: the transaction copies a value. */
+/** Returns the number of multi-key ranges, or Infinity if the transaction copies a value. */
 function costlyParts(txn: TxnRequest): number {
   let ranges = 0;
   for (const { rangeEnd } of txn.compare) if (rangeEnd !== '') ranges++;
@@ -106,17 +119,20 @@ function costlyPartsOfOperation(request: RequestOp['request']): number {
   return request.value.rangeEnd === '' ? 0 : 1;
 }
 
-/** An upper bound for the cost of a transaction, from the index alone: the dearer branch counts. */
+/**
+ * An upper bound on the cost of a transaction, computed from the index alone. The more expensive
+ * branch is counted.
+ */
 class TxnCost {
   readonly copiedBytes: number;
   readonly visitedKeys: number;
-  /** The most deleted keys that count for one range. */
+  /** The highest number of deleted keys that were counted in a single range. */
   mostDeletedKeys = 0;
   readonly #maxVisitedKeys: number;
 
   /**
-   * @param countsDeleted whether deleted keys count that are not compacted yet. Members differ in
-   *   them, so this must be false when a command is applied
+   * @param countsDeleted whether to count deleted keys that are not compacted yet. Their number
+   *   differs between members, so this must be false when a command is applied
    * @param isCounted whether the index can count the keys of the revision that is read. Otherwise
    *   each range visits all its keys
    */
@@ -164,7 +180,7 @@ class TxnCost {
     return keys + operations;
   }
 
-  /** @param maxLiveKeys the visit ends after so many existing keys */
+  /** @param maxLiveKeys the visit ends after this many existing keys */
   #keysIn({ key, rangeEnd }: KeyRange, maxLiveKeys = Infinity): number {
     if (rangeEnd === '' || maxLiveKeys === 0) return 0;
     const end = endOf(key, rangeEnd);
@@ -220,8 +236,8 @@ class ValueReads {
   }
 
   /**
-   * A range with too many keys to measure may hold all values of the store. With a limit, its
-   * values count as the largest one that was measured.
+   * If a range has too many keys to measure, it is assumed to hold all values of the store. If the
+   * range has a limit, each of its values is assumed to be as large as the largest one measured.
    */
   #bytesIn({ key, rangeEnd }: KeyRange, revision = 0, maxValues = Infinity): number {
     if (rangeEnd === '') return bytesAt(this.index.find(key), revision);
@@ -256,7 +272,8 @@ function dearerBranch(txn: TxnRequest, costOf: (request: RequestOp['request']) =
 }
 
 /**
- * After how many existing keys a range ends. The index counts only those of the current revision.
+ * Returns the number of existing keys after which a range stops scanning. A range at an older
+ * revision never stops early, because the index counts keys only at the current revision.
  */
 function lastVisitOf(range: RangeRequest): number {
   if (range.revision > 0) return Infinity;
@@ -268,7 +285,7 @@ function lastVisitOf(range: RangeRequest): number {
 /**
  * Runs the steps of a transaction, and rejects it if they read and write more than MAX_TXN_BYTES.
  * The sum only grows, and is checked at the end too, so the outcome does not depend on the steps.
- * Another error of the steps counts only if it came before the limit.
+ * Any other error from the steps is reported only if it occurred before the limit was exceeded.
  */
 export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
   budget.spentBytes = 0;

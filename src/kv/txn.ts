@@ -26,7 +26,7 @@ interface Branch {
 /** The revisions at the start of a transaction. */
 type Revisions = Pick<Mvcc, 'revision' | 'compactRevision'>;
 
-/** An operation that is no transaction. */
+/** An operation that is not a nested transaction. */
 type Simple = Exclude<NonNullable<RequestOp['request']>, { case: 'requestTxn' }>;
 type Operation = Simple | { readonly case: 'requestTxn'; readonly value: Branch };
 
@@ -55,8 +55,8 @@ export function isReadOnlyTxn(request: TxnRequest): boolean {
 
 /**
  * Whether all operations of a read-only transaction are serializable. Then any member can answer
- * from its own data. Unlike in etcd, comparisons alone are linearizable: nothing in such a request
- * says that old data will do.
+ * from its own data. Unlike in etcd, a transaction that has only comparisons is linearizable,
+ * because nothing in such a request says that stale data are acceptable.
  */
 export function isSerializableTxn({ compare, success, failure }: TxnRequest): boolean {
   if (success.length + failure.length === 0) return compare.length === 0;
@@ -108,9 +108,9 @@ function* selectBranch(
 }
 
 /**
- * Checks the operations before any of them is executed, in etcd's order: the first failed check
- * determines the error. As in etcd, a negative revision is not the current one here, but is
- * compared with the compact revision.
+ * Checks the operations before any of them is executed, in etcd's order, because the first failed
+ * check determines the error. As in etcd, a negative revision does not mean the current revision
+ * here, but is compared with the compact revision.
  */
 function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
   for (const operation of branch.operations) {
@@ -141,7 +141,7 @@ function* execute(
     } else {
       if (budget.isOver) yield;
       const response = yield* executeOperation(mvcc, operation, limit, budget);
-      // The header contains the revision after the operation, so this must follow it.
+      // The header contains the revision after the operation, so the operation must run first.
       body.addResponse(operation.case, mvcc.visibleRevision, response);
     }
   }
@@ -222,8 +222,8 @@ export function checkLease(leases: LeaseTable, lease: bigint): void {
  * Puts one key at the next revision.
  *
  * @returns PutResponse without its header
- * @throws KvError KV_KEY_NOT_FOUND for ignore_value or ignore_lease when the key does not exist.
- *   Nothing has changed then
+ * @throws KvError KV_KEY_NOT_FOUND for ignore_value or ignore_lease when the key does not exist. In
+ *   that case nothing has changed
  */
 export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer {
   const keepsAny = request.ignoreValue || request.ignoreLease;
@@ -251,8 +251,8 @@ export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer
  *
  * @param limit is reduced by the size of the response
  * @returns DeleteRangeResponse without its header
- * @throws KvError KV_REPLY_TOO_LARGE. Some keys may have been deleted then: the caller must roll
- *   back
+ * @throws KvError KV_REPLY_TOO_LARGE. Some keys may already have been deleted, so the caller must
+ *   roll back
  */
 export function* deleteRange(
   mvcc: Mvcc,

@@ -1,8 +1,9 @@
 const BLOCK_BYTES = 64 * 1024;
 
 /**
- * Memory for buffers that outlive their request, and are released in about the order of their
- * creation. In the pool of Node.js, each would keep the memory of requests and responses.
+ * Allocates buffers that outlive their request and are released roughly in the order of their
+ * creation. In Node's shared pool, each of them would retain the memory of unrelated requests and
+ * responses.
  */
 export class BufferPool {
   #block = Buffer.alloc(0);

@@ -15,7 +15,7 @@ export interface Clock {
   defer(task: () => void): void;
 }
 
-/** Node's timers fire at once if the delay is longer. */
+/** The longest timer delay. Node's timers fire at once if the delay is longer. */
 const MAX_TIMER_MS = 2 ** 31 - 1;
 
 /** The monotonic clock of the machine. */
@@ -84,18 +84,18 @@ export class TickClock extends SystemClock {
   }
 }
 
-/** On other systems the monotonic clock includes the time of a suspension. */
+/** Whether the monotonic clock stops while the machine is suspended. It does so only on Linux. */
 const STANDS_STILL = process.platform === 'linux';
 /**
- * Difference between wall clock and monotonic clock above which now() reads the uptime. That takes
- * microseconds.
+ * now() reads the uptime only when the wall clock has drifted this far from the monotonic clock,
+ * because reading it takes microseconds.
  */
 const DRIFT_MS = 50;
 
 /**
  * The monotonic clock of the machine, including the time during which the machine was suspended,
- * like Linux's CLOCK_BOOTTIME. For code that relies on timeouts of other machines, such as the TTL
- * of a lease. Sleeps do not include the suspension: they last longer by that time.
+ * like Linux's CLOCK_BOOTTIME. Use it in code that relies on timeouts on other machines, such as
+ * the TTL of a lease. Sleeps do not count suspended time, so a suspension makes them last longer.
  */
 export class BootClock extends SystemClock {
   #wallAheadMs = Date.now() - super.now();
@@ -105,8 +105,8 @@ export class BootClock extends SystemClock {
   override now(): number {
     const awakeMs = super.now();
     const wallAheadMs = Date.now() - awakeMs;
-    // Both a suspension and a change of the time setting move the wall clock. The uptime shows
-    // which it was.
+    // The wall clock jumps both after a suspension and when the system time is set. The uptime
+    // tells the two apart.
     if (STANDS_STILL && Math.abs(wallAheadMs - this.#wallAheadMs) > DRIFT_MS) {
       this.#wallAheadMs = wallAheadMs;
       this.#suspendedMs = Math.max(

@@ -2,14 +2,17 @@ import type { Clock } from './clock.js';
 import { SeededMap } from './seeded-map.js';
 
 /**
- * Longest sleep. Sleeps do not count the time of a suspension, so deadlines are checked at least
- * this often.
+ * The longest sleep. Sleeps do not count time during which the machine is suspended, so deadlines
+ * are checked at least this often.
  */
 const LONGEST_SLEEP_MS = 1_000;
 
 /** An operation that ends at its deadline unless it completes earlier. */
 export interface Bounded {
-  /** On the clock of Deadlines. Infinity: no deadline. It may become later. */
+  /**
+   * A time on the clock that Deadlines uses, or Infinity for no deadline. The deadline may be
+   * extended.
+   */
   readonly deadline: number;
   onDeadline(): void;
 }
@@ -39,7 +42,7 @@ export class Deadlines<T extends Bounded = Bounded> {
     return id;
   }
 
-  /** The operation has completed. Ignores an unknown ID. */
+  /** Removes an operation that has completed. Ignores an unknown ID. */
   delete(id: number): void {
     if (!this.#pending.delete(id) || this.#pending.size > 0 || this.#isIdleCheckDue) return;
     this.#isIdleCheckDue = true;
@@ -47,14 +50,15 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   #endSleep(): void {
-    // Hot path: without a reason, abort() creates an error with its stack.
+    // Pass a reason on this hot path, because otherwise abort() creates an error with a stack
+    // trace.
     this.#sleeping?.abort(null);
     this.#sleeping = null;
   }
 
   /**
-   * A pending timer would keep a program alive that has no more calls. Stops it in the next turn,
-   * so that consecutive calls share one timer.
+   * Stops the timer when nothing is pending, because it would keep an otherwise finished program
+   * alive. This runs in the next turn, so that consecutive calls share one timer.
    */
   #restWhenIdle(): void {
     this.#isIdleCheckDue = false;

@@ -16,7 +16,7 @@ export interface CallMessage {
 
 /** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
 export interface LockMessage {
-  /** `term` is the leadership of `lead`, and `claim` that of `once` or of a job. */
+  /** `term` is leadership acquired with `lead`. `claim` is a claim made by `once` or by a job. */
   readonly kind: 'lock' | 'term' | 'claim';
   /** The name, with the prefix of the namespace. */
   readonly name: string;
@@ -24,7 +24,7 @@ export interface LockMessage {
   readonly token: number;
   /** The lease ID as 16 hexadecimal digits. */
   readonly lease: string;
-  /** How long the client has waited for it (`acquired`) or held it (`ended`), in milliseconds. */
+  /** How long the client waited for the lock (`acquired`) or held it (`ended`), in milliseconds. */
   readonly durationMs: number;
 }
 
@@ -32,7 +32,7 @@ export interface LockMessage {
 export interface LeaseMessage {
   /** The lease ID as 16 hexadecimal digits. */
   readonly lease: string;
-  /** The `COORDINATION_LEASE_LOST` with which the signal of the lease fires. */
+  /** The `COORDINATION_LEASE_LOST` error with which the lease's signal is aborted. */
   readonly error: Error;
 }
 

@@ -7,10 +7,11 @@ import { fileURLToPath } from 'node:url';
 export const IS_WINDOWS = process.platform === 'win32';
 
 /**
- * Makes the content of a file durable. For a directory: its new, renamed and removed names.
+ * Makes the content of a file durable. For a directory, it makes new, renamed and removed entries
+ * durable.
  *
- * Windows syncs only what is open for writing, and documents no sync of a directory. NTFS records
- * changes of names in its journal, in order.
+ * Windows can sync only files that are open for writing, and documents no way to sync a directory.
+ * NTFS records directory changes in its journal, in order.
  */
 export async function syncFile(path: string): Promise<void> {
   if (IS_WINDOWS && (await stat(path)).isDirectory()) return;
@@ -22,7 +23,10 @@ export async function syncFile(path: string): Promise<void> {
   }
 }
 
-/** The bits of a mode that give access to the group and to others. Windows reports false ones. */
+/**
+ * Returns the mode bits that give access to the group and to others. Returns 0 on Windows, which
+ * does not report real permissions.
+ */
 export function modeOfOthers({ mode }: { readonly mode: number }): number {
   return IS_WINDOWS ? 0 : mode & 0o077;
 }
@@ -30,7 +34,10 @@ export function modeOfOthers({ mode }: { readonly mode: number }): number {
 const RENAME_ATTEMPTS = 100;
 const RENAME_PAUSE_MS = 20;
 
-/** Windows refuses a rename while a file is open, and virus scanners open each new one briefly. */
+/**
+ * Renames a file, with retries on Windows. Windows refuses a rename while the file is open, and
+ * virus scanners briefly open each new file.
+ */
 export async function renameFile(from: string, to: string): Promise<void> {
   for (let attempt = 1; ; attempt++) {
     try {
@@ -66,7 +73,7 @@ export async function replaceFile(
     }
     await renameFile(partialPath, path);
   } catch (thrown) {
-    // The first error says what is wrong.
+    // Ignore a failure of the cleanup, because the first error is the one to report.
     await rm(partialPath, { force: true }).catch(() => undefined);
     throw thrown;
   }
@@ -74,9 +81,9 @@ export async function replaceFile(
 }
 
 /**
- * Creates `path` and the directories above it, for the owner only, and makes their names durable: a
- * power cut would otherwise take the directory away with all that was synced in it. Leaves what
- * exists as it is.
+ * Creates `path` and its parents, accessible only to the owner, and makes their directory entries
+ * durable. Otherwise a power failure could lose the directory along with everything that was synced
+ * in it. Existing directories are not changed.
  */
 export function makeDirectory(path: string): void {
   const missing = missingDirectories(resolve(path));
@@ -92,12 +99,14 @@ export function makeDirectory(path: string): void {
   }
 }
 
-/** `path` and the directories above it, as far as they do not exist. */
+/** Returns the directories among `path` and its parents that do not exist. */
 export function missingDirectories(path: string): string[] {
   return withParents(path).filter((directory) => !existsSync(directory));
 }
 
-/** `path` and the directories above it. The root may not exist, as a drive on Windows. */
+/**
+ * Returns `path` and its parents. Even the root might not exist, for example a drive on Windows.
+ */
 export function withParents(path: string): string[] {
   const parent = dirname(path);
   return parent === path ? [path] : [path, ...withParents(parent)];
@@ -123,6 +132,6 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
  * root of the package in all builds: in src/lib, and inside dist/program.
  */
 export function readPackageFile(path: string): Buffer {
-  // Not with `new URL`: webpack would try to bundle every file that the path can name.
+  // Avoid `new URL`, because webpack would try to bundle every file that the path could name.
   return readFileSync(join(fileURLToPath(import.meta.url), '../../..', path));
 }

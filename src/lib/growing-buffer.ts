@@ -18,7 +18,9 @@ export class GrowingBuffer {
     return this.#bytes?.length ?? 0;
   }
 
-  /** @param maxLength the content will not be longer, so no more memory is allocated */
+  /**
+   * @param maxLength an upper bound on the final length, which limits how much memory is allocated
+   */
   append(piece: Uint8Array, maxLength = Infinity): void {
     const needed = this.#length + piece.length;
     if (!this.#bytes || this.#bytes.length < needed) {

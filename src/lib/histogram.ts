@@ -24,8 +24,8 @@ export class Histogram {
 }
 
 /**
- * One histogram for each name, for successes and for failures. It exists from the first observation
- * on.
+ * Keeps two histograms for each name, one for successes and one for failures. Each is created on
+ * its first observation.
  */
 export class OutcomeHistograms {
   readonly #succeeded = new Map<string, Histogram>();
@@ -33,7 +33,7 @@ export class OutcomeHistograms {
 
   constructor(private readonly bounds: readonly number[]) {}
 
-  /** @param name one of few names, because each keeps a histogram */
+  /** @param name must come from a small set, because each name keeps its own histograms */
   observe(name: string, hasSucceeded: boolean, figure: number): void {
     const histograms = hasSucceeded ? this.#succeeded : this.#failed;
     let histogram = histograms.get(name);

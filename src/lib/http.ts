@@ -7,8 +7,8 @@ import type { SecureContext } from 'node:tls';
 import { lookupUntil } from './names.js';
 
 /**
- * The options of Node's global agents. Those are not used, because `NODE_USE_ENV_PROXY` sends all
- * their requests through a proxy, also the ones for credentials.
+ * The same options as Node's global agents have. The global agents are not used, because
+ * `NODE_USE_ENV_PROXY` sends all their requests through a proxy, even requests for credentials.
  */
 const AGENT_OPTIONS = { keepAlive: true, timeout: 5_000 };
 const PLAIN = { request: plainRequest, agent: new PlainAgent(AGENT_OPTIONS) };
@@ -18,22 +18,22 @@ export interface HttpRequest {
   /** Default: GET. */
   readonly method?: string;
   readonly headers?: Readonly<Record<string, string>>;
-  /** Parts are taken as fast as they are sent. */
+  /** An iterable is consumed only as fast as its parts are sent. */
   readonly body?: Buffer | Iterable<Buffer> | undefined;
   /** An HTTP proxy. The URL may contain a user and a password. */
   readonly proxy?: URL | undefined;
   /** For https. Default: the authorities of the system, and no certificate. */
   readonly secureContext?: SecureContext;
   readonly rejectUnauthorized?: boolean;
-  /** Ends the request, also while the caller reads the response. */
+  /** Aborts the request, even while the caller is reading the response. */
   readonly signal: AbortSignal;
 }
 
 /**
- * Sends an HTTP request, and follows no redirect. The caller must read the response. Use it instead
- * of `fetch`, which resolves names in the thread pool.
+ * Sends an HTTP request without following redirects. The caller must read the response. Use this
+ * function instead of `fetch`, which resolves names in the thread pool.
  *
- * @throws an error whose cause is that of the network
+ * @throws an error whose `cause` is the network error
  */
 export async function sendRequest(url: URL, request: HttpRequest): Promise<IncomingMessage> {
   const { body, proxy, ...options } = request;
@@ -59,11 +59,15 @@ function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex })
 
 function ignore(): void {}
 
-/** A proxy forwards a request in clear, and opens a tunnel for TLS (RFC 9110, 9.3.6). */
+/**
+ * Begins a request through a proxy. The proxy forwards a plaintext request, and opens a tunnel for
+ * TLS (RFC 9110, 9.3.6).
+ */
 async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'body' | 'proxy'>) {
   const login = Buffer.from(decodeURIComponent(`${proxy.username}:${proxy.password}`));
   const own = proxy.username ? { 'proxy-authorization': `Basic ${login.toString('base64')}` } : {};
-  // Node.js takes the name for the certificate from the header `host` otherwise.
+  // Set `servername`, because Node.js would otherwise check the proxy's certificate against the
+  // `host` header.
   const toProxy = (more: RequestOptions) => {
     const servername = isIP(proxy.hostname) ? '' : proxy.hostname;
     return begin(new URL(proxy.origin), { signal: options.signal, servername, ...more });

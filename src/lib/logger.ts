@@ -2,15 +2,15 @@ import { performance } from 'node:perf_hooks';
 import { rule } from './options.js';
 
 /**
- * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases; values
- * belong into the fields.
+ * The methods of a pino logger that raftkv uses. Messages are fixed lower-case phrases, and
+ * variable values belong in the fields.
  */
 export interface Logger {
   /** Details for finding a fault. */
   debug(fields: object, message: string): void;
   /** Normal events, such as a new leader. */
   info(fields: object, message: string): void;
-  /** A problem with which the member continues. */
+  /** A problem that does not stop the member. */
   warn(fields: object, message: string): void;
   /** A failure that needs attention. */
   error(fields: object, message: string): void;
@@ -27,7 +27,7 @@ export interface Logger {
 export interface ConsoleLogger {
   /** Normal events, such as a new leader. */
   info(message: string, fields: object): void;
-  /** A problem with which the member continues. */
+  /** A problem that does not stop the member. */
   warn(message: string, fields: object): void;
   /** A failure that needs attention. */
   error(message: string, fields: object): void;
@@ -38,12 +38,18 @@ function hasMethods(value: unknown, names: readonly string[]): boolean {
   return names.every((name) => typeof methods[name] === 'function');
 }
 
-/** The rule for an option `logger`. A missing method would throw later, and end the process. */
+/**
+ * The rule for a `logger` option. Without this check, a missing method would throw later and crash
+ * the process.
+ */
 export const LOGGER = rule('console, a pino logger, or an object like one of them', (value) =>
   hasMethods(value, ['info', 'warn', 'error']),
 );
 
-/** Converts the value of an option `logger`. It is like pino if it has all methods of Logger. */
+/**
+ * Converts the value of a `logger` option. A value that has all methods of Logger is treated as a
+ * pino logger.
+ */
 export function toLogger(given: Logger | ConsoleLogger): Logger {
   const isLikePino = hasMethods(given, Object.keys(silentLogger));
   return isLikePino ? (given as Logger) : wrapConsole(given as ConsoleLogger, {});
@@ -73,12 +79,13 @@ export const silentLogger: Logger = {
 };
 
 /**
- * Default: at most one line per kind in this time. A rejected peer may retry many times a second.
+ * The default interval in which at most one line per kind is logged. A rejected peer may retry many
+ * times per second.
  */
 export const QUIET_MS = 10_000;
 /**
- * Maximum number of remembered kinds. Clients can cause any number of kinds; further ones share one
- * limit.
+ * The maximum number of remembered kinds. Clients can cause any number of kinds, so all kinds
+ * beyond this number share one rate limit.
  */
 const MAX_KINDS = 100;
 
@@ -103,9 +110,10 @@ export class LimitedLog {
   ) {}
 
   /**
-   * Each `kind` has its own limit.
+   * Logs a warning. Each `kind` has its own rate limit.
    *
-   * @param fields a function if they cost much: it is called only when a line is written
+   * @param fields the fields, or a function if they are expensive to compute. The function is
+   *   called only when a line is written
    */
   warn(kind: string, fields: object | (() => object), message: string): void {
     this.#write('warn', kind, fields, message);
@@ -147,10 +155,10 @@ export class LimitedLog {
   }
 }
 
-/** Longest part of a client's text in a log line, in characters. */
+/** The maximum number of characters of client-supplied text in a log line. */
 const MAX_CHARACTERS = 256;
 
-/** Shortens a text for the log: its start and its length. */
+/** Shortens a long text for the log to its beginning and its total length. */
 export function shortText(text: string): string {
   return text.length <= MAX_CHARACTERS
     ? text

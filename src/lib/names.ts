@@ -17,14 +17,17 @@ import { onAbort } from './on-abort.js';
 const QUERY_OPTIONS = { timeout: 5_000, tries: 1 };
 /** How long a server may be silent before the next one is asked too. */
 const NEXT_SERVER_MS = 500;
-/** How long to wait for IPv6 addresses after the answer for IPv4. Some servers never send them. */
+/**
+ * How long to wait for IPv6 addresses after the IPv4 answer has arrived. Some servers never send
+ * them.
+ */
 const IPV6_GRACE_MS = 250;
 /**
- * A resolver holds a file descriptor until it is garbage collected, so it is reused. But it reads
- * the list of servers only once.
+ * How long a resolver is reused. It is reused because it holds a file descriptor until it is
+ * garbage collected, and eventually replaced because it reads the server list only once.
  */
 const RESOLVER_LIFE_MS = 10_000;
-/** The codes with which DNS says that there is no such record. */
+/** The error codes of a denial, which is an answer from DNS that there is no such record. */
 const DENIALS: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'EBADNAME'];
 /** RFC 6761, 6.3. */
 const LOCALHOST = /(^|\.)localhost\.?$/;
@@ -40,7 +43,10 @@ interface PooledResolver {
   readonly resolver: dns.Resolver;
   /** The name servers of the system, in their order. */
   readonly servers: readonly string[];
-  /** It is reserved for link-local servers, and always has the whole list of the system. */
+  /**
+   * Whether this resolver is reserved for link-local servers. Such a resolver always keeps the
+   * system's whole server list.
+   */
   readonly keepsServers: boolean;
   readonly createdAt: number;
 }
@@ -52,9 +58,9 @@ const lookups = new Map<string, Lookup>();
 let idleResolvers: PooledResolver[] = [];
 
 /**
- * The addresses of a host, at least one. Those of IPv4 come first.
+ * Resolves a host to at least one address. IPv4 addresses come first.
  *
- * @param signal ends the wait. The lookup ends when nobody waits for it
+ * @param signal ends the wait. The lookup itself is cancelled when no caller is waiting for it
  * @throws an error with the code ENOTFOUND if the host has no address, or EAI_AGAIN if DNS fails
  */
 export async function resolveHost(host: string, signal?: AbortSignal): Promise<string[]> {
@@ -87,7 +93,8 @@ export function resolveService(name: string): Promise<readonly SrvRecord[]> {
 
 /** The names of an IP address. Rejects if it has none. */
 export function resolveAddress(address: string, signal: AbortSignal): Promise<readonly string[]> {
-  // `reverse` reports the failure of a server as a denial, after which no other would be asked.
+  // Wrap the error, because `reverse` reports a server failure as a denial, after which no other
+  // server would be asked.
   const query: Query<string> = (resolver) =>
     resolver.reverse(address).catch((cause: unknown) => {
       throw new Error(`found no name for ${address}`, { cause });
@@ -95,7 +102,7 @@ export function resolveAddress(address: string, signal: AbortSignal): Promise<re
   return shared(`address ${address}`, signal, (cancel) => askDns(query, cancel));
 }
 
-/** `resolveHost` as the option `lookup` of `net.connect` and `http.request`. */
+/** Adapts `resolveHost` to the `lookup` option of `net.connect` and `http.request`. */
 export function lookupUntil(signal?: AbortSignal): LookupFunction {
   return (host, { all }, done) => {
     resolveHost(host, signal).then(
@@ -172,10 +179,10 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
     if (addresses.length > 0) return addresses;
     cancel.throwIfAborted();
   }
-  // UNKNOWN is the code with which Deno refuses a name with an underscore. ENODATA may be a
-  // referral from a server without recursion, which only the system can tell from a denial.
+  // Deno refuses a name with an underscore with the code UNKNOWN. ENODATA may be a referral from a
+  // non-recursive server, which only the system resolver can distinguish from a denial.
   const mayKnowMore = failures.has('UNKNOWN') || failures.has('ENODATA') || hasOtherSources();
-  // The system asks DNS again, so it would wait for a silent server too.
+  // After a timeout, skip the system resolver, because it would wait for the same silent server.
   if (mayKnowMore && !failures.has('ETIMEOUT')) return askSystem(name);
   const failure = [...failures].find((code) => !DENIALS.includes(code)) as string | undefined;
   const code = failure === undefined ? 'ENOTFOUND' : 'EAI_AGAIN';
@@ -184,8 +191,9 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
 }
 
 /**
- * Asks the name servers in their order, with the `timeout` and `attempts` of resolv.conf(5). The
- * first round is quick, and ends with an extra query to the first server, in case one was lost.
+ * Asks the name servers in order, with the `timeout` and `attempts` of resolv.conf(5). The first
+ * round moves on to the next server quickly. It ends with an extra query to the first server, in
+ * case a query was lost.
  */
 function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
   const settings = readLines('/etc/resolv.conf') ?? [];
@@ -201,8 +209,8 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
     const isAnswered = own.then(() => true, isDenial);
     const waitMs = turn < servers.length ? NEXT_SERVER_MS : timeoutMs;
     if (await Promise.race([isAnswered, sleep(waitMs, false, { ref: false })])) return own;
-    // Records from a later server count at once. Its denial counts only when this server has
-    // failed, because a slow server may be the only one that knows the name.
+    // Records from a later server are accepted at once. Its denial is accepted only after this
+    // server has failed, because a slow server may be the only one that knows the name.
     const later = askFrom(turn + 1);
     const inOrder = async () => ((await isAnswered) ? own : later);
     return Promise.race([inOrder(), later.catch(inOrder)]);
@@ -211,8 +219,9 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
 }
 
 /**
- * A resolver gets only one server, because it would not ask another after SERVFAIL or REFUSED. It
- * serves one query at a time, because it can only cancel all that it has.
+ * Asks one server. Each resolver is given only one server, because it would not try another after
+ * SERVFAIL or REFUSED. It runs one query at a time, because it can only cancel all of its queries
+ * together.
  */
 async function askServer<T>(
   server: string,
@@ -225,7 +234,8 @@ async function askServer<T>(
   const pooled = takeResolver(server.startsWith('fe80:'));
   const { resolver } = pooled;
   if (!pooled.keepsServers) {
-    // The resolver must forget the server, or it would shorten its timeout after quick answers.
+    // Clear the server list first. Otherwise the resolver would shorten its timeout after quick
+    // answers.
     resolver.setServers([]);
     resolver.setServers([server]);
   }
@@ -233,7 +243,7 @@ async function askServer<T>(
   const removeListener = onAbort(cancel, () => resolver.cancel());
   try {
     const records = await query(resolver);
-    // An alias whose target has no such record.
+    // The result is empty for an alias whose target has no such record.
     if (records.length === 0) throw dnsError(`${server} has no such record`, 'ENODATA');
     return records;
   } catch (thrown) {
@@ -272,12 +282,12 @@ async function askSystem(name: string): Promise<string[]> {
   return (await dns.lookup(name, { all: true })).map(({ address }) => address);
 }
 
-/** The words of a line in a file of the system. */
+/** The words of one line in a system configuration file. */
 type Line = readonly string[];
 
 /**
- * The lines that contain `text`, or null if the file cannot be read. Synchronous, because a hanging
- * disk can fill the pool.
+ * Returns the lines that contain `text`, or null if the file cannot be read. The read is
+ * synchronous, because a hanging disk can occupy the whole thread pool.
  */
 function readLines(path: string, text = ''): Line[] | null {
   // macOS and Windows select the DNS server by the name, with rules that only they know.

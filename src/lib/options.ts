@@ -1,6 +1,7 @@
 /*
- * Checks the arguments of the public API. The compiler does not see callers in JavaScript, nor the
- * excess properties of an object in a variable, and an option that is ignored can do harm.
+ * Validates the arguments of the public API at run time. The compiler checks neither JavaScript
+ * callers nor excess properties of an object in a variable, and silently ignoring an option can do
+ * harm.
  */
 import { isDate, isUint8Array } from 'node:util/types';
 
@@ -9,7 +10,7 @@ export interface Rule {
   /** Completes "must be ...". */
   readonly expected: string;
   readonly accepts: (value: unknown) => boolean;
-  /** An option that is present must not be `undefined`. Otherwise that selects the default. */
+  /** Whether an explicit `undefined` is rejected. Otherwise `undefined` selects the default. */
   readonly rejectsUndefined?: boolean;
 }
 
@@ -29,7 +30,7 @@ export const is = {
   array: rule('an array', Array.isArray),
   object: rule('an object', isObject),
   bytes: rule('a string or a Uint8Array', isBytes),
-  // Not `instanceof`: test environments have their own class.
+  // Avoids `instanceof`, because test environments have their own AbortSignal class.
   signal: rule('an AbortSignal', (value) => isObject(value) && 'aborted' in value),
   number: rule('a number', (value) => typeof value === 'number' && !Number.isNaN(value)),
   positive: rule('a finite number above 0', (value) => Number.isFinite(value) && Number(value) > 0),
@@ -48,13 +49,13 @@ export function isObject(value: unknown): value is object {
   return typeof value === 'object' && value !== null && !Array.isArray(value);
 }
 
-/** Not `instanceof`: test environments have their own Uint8Array. */
+/** Avoids `instanceof`, because test environments have their own Uint8Array. */
 export function isBytes(value: unknown): value is string | Uint8Array {
   return typeof value === 'string' || isUint8Array(value);
 }
 
 /**
- * What is wrong with a value, for the message of an error. Null: nothing.
+ * Describes what is wrong with a value, for an error message. Returns null if the value is valid.
  * @param what for example `the key of put`
  */
 export function problemWith(what: string, value: unknown, { accepts, expected }: Rule) {
@@ -62,8 +63,9 @@ export function problemWith(what: string, value: unknown, { accepts, expected }:
 }
 
 /**
- * What is wrong with the options of `owner`, for the message of an error. Null: nothing.
- * @param options `undefined` is correct
+ * Describes what is wrong with the options of `owner`, for an error message. Returns null if they
+ * are valid.
+ * @param options may be `undefined`
  */
 function problemWithOptions(
   owner: string,
@@ -85,7 +87,10 @@ function problemWithOptions(
   return null;
 }
 
-/** Returns a function that checks the options of `owner`, and throws the error of `errorOf`. */
+/**
+ * Returns a function that checks the options of `owner`, and throws the error that `errorOf`
+ * creates.
+ */
 export function optionsCheck(errorOf: (problem: string) => Error) {
   return (owner: string, options: unknown, rules: Readonly<Record<string, Rule>>): void => {
     const problem = problemWithOptions(owner, options, rules);
@@ -93,7 +98,7 @@ export function optionsCheck(errorOf: (problem: string) => Error) {
   };
 }
 
-/** Longer strings are not shown: they may be data or secrets. */
+/** Longer strings are not shown, because they may contain data or secrets. */
 const MAX_SHOWN_LENGTH = 12;
 
 function describe(value: unknown): string {

@@ -1,14 +1,14 @@
 /*
- * The uses of fields and behaviour that Node.js and other packages do not promise. Each has a test
+ * Code that relies on undocumented internals of Node.js and other packages. Each use has a test
  * in test/lib/private-fields.test.ts, which runs with every supported version of Node.js.
- * package.json names exact versions of the packages. These uses cannot be in this file:
+ * package.json pins exact versions of the packages. The following uses have to live elsewhere:
  *
  * - tls/channel-credentials.ts implements `_createSecureConnector` and its siblings for grpc-js.
- * - client/grpc-channel.ts reads the reason of a failed connection from a message of grpc-js.
+ * - client/grpc-channel.ts reads the reason of a failed connection from a grpc-js message.
  * - client/grpc-resolver.ts implements the experimental interface of grpc-js for resolvers.
  * - tls/listeners.ts expects that TLS reads the bytes which were put back into a socket.
- * - tls/listeners.ts and tls/client-handshake.ts compare the reasons of OpenSSL.
- * - cli/server.ts sets flags of V8.
+ * - tls/listeners.ts and tls/client-handshake.ts compare OpenSSL's error reasons.
+ * - cli/server.ts sets V8 flags.
  * - storage/leveldb has its own list, in its README.
  */
 
@@ -17,14 +17,17 @@ import type { Socket } from 'node:net';
 import type { SecureContext, Server } from 'node:tls';
 import { MAX_HASHED_LENGTH } from './seeded-map.js';
 
-/** The TCP or Unix socket below a TLS socket; null for other sockets. There is no public way. */
+/**
+ * Returns the TCP or Unix socket underlying a TLS socket, or null for other sockets. Node.js has no
+ * public API for this.
+ */
 export function wrappedSocketOf(socket: Socket): Socket | null {
   return (socket as Socket & { readonly _parent: Socket | null })._parent;
 }
 
 /**
- * Sets the context with which a TLS server creates its next sockets. Its method setSecureContext
- * drops the option allowPartialTrustChain.
+ * Sets the context with which a TLS server creates its next sockets. The public method
+ * setSecureContext cannot be used, because it drops the option allowPartialTrustChain.
  */
 export function setServerContext(server: Server, context: SecureContext): void {
   Object.assign(server, { _sharedCreds: context });
@@ -46,7 +49,10 @@ export function interceptHttpParser(
 
 type AddHeaderLine = (name: string, value: string, headers: object) => void;
 
-/** Omits very long names from `headers`. As properties, all of one length would collide. */
+/**
+ * Omits very long header names from `headers`. V8 hashes such property names by their length alone,
+ * so all names of the same length would collide.
+ */
 export class RequestWithShortNames extends IncomingMessage {
   _addHeaderLine(...line: Parameters<AddHeaderLine>): void {
     const add = Reflect.get(IncomingMessage.prototype, '_addHeaderLine') as AddHeaderLine;
@@ -54,7 +60,10 @@ export class RequestWithShortNames extends IncomingMessage {
   }
 }
 
-/** For a server that never listens. Node checks the timeout only after this event. */
+/**
+ * Enables the headers timeout on a server that never listens. Node checks the timeout only after
+ * the `listening` event.
+ */
 export function enforceHeadersTimeout(server: HttpServer): void {
   server.emit('listening');
 }
@@ -73,7 +82,8 @@ export interface TreeNode<K> {
 }
 
 /**
- * The root of a BTree. Its nodes know their size, but it has no method for the position of a key.
+ * Returns the root of a BTree. The nodes know their sizes, but the tree has no public method that
+ * returns the position of a key.
  */
 export function rootOf<K>(tree: { minKey(): K | undefined }): TreeNode<K> {
   return (tree as unknown as { readonly _root: TreeNode<K> })._root;

@@ -1,6 +1,7 @@
 /**
- * A callback for one result, which a long queue may keep. It is called once: with the result, or
- * with undefined when it is revoked before. Then nothing of its closure stays in memory.
+ * A callback for one result that can be revoked while a long queue still holds it. The callback is
+ * called once, either with the result or with undefined if it is revoked first. After that, its
+ * closure can be garbage collected.
  */
 export class Revocable<T> {
   #callback: ((value: T | undefined) => void) | null;

@@ -22,21 +22,24 @@ function hashOf(key: number | bigint): number {
 interface Entry<K, V> {
   readonly key: K;
   readonly hash: number;
-  /** Undefined: the entry is deleted. It then keeps only `older`, for iterators that are at it. */
+  /**
+   * Undefined if the entry was deleted. A deleted entry keeps only `older`, for iterators that
+   * currently point to it.
+   */
   value: V | undefined;
   nextInBucket: Entry<K, V> | undefined;
   older: Entry<K, V> | undefined;
   newer: Entry<K, V> | undefined;
 }
 
-/** All numbers of buckets are powers of two. */
+/** The number of buckets is always a power of two. */
 const MIN_BUCKETS = 4;
 /** A table up to this size does not shrink, because the next burst of requests needs it again. */
 const KEPT_BUCKETS = 128;
 
 /**
- * A hash table for integer keys of up to 64 bits that others choose, and for requests in progress.
- * It iterates in the order of insertion, so nothing depends on its seed. A Map suits neither:
+ * A hash table for untrusted integer keys of up to 64 bits, and for requests in flight. It iterates
+ * in insertion order, so no behaviour depends on its seed. A Map suits neither use:
  *
  * - V8 does not seed the hash of numbers, so a client could put all keys into one bucket.
  * - A Map replaces its table after some deletions, and the old table refers to its entries and to
@@ -96,7 +99,7 @@ export class SeededMap<K extends number | bigint, V extends NonNullable<unknown>
     while (this.#oldest) this.delete(this.#oldest.key);
   }
 
-  /** As with a Map, entries may be added and deleted meanwhile. */
+  /** As with a Map, entries may be added and deleted during the iteration. */
   *[Symbol.iterator](): Iterator<[K, V]> {
     for (let at = this.#oldest; at; at = this.#after(at)) yield [at.key, at.value as V];
   }
@@ -142,23 +145,28 @@ export class SeededMap<K extends number | bigint, V extends NonNullable<unknown>
   }
 }
 
-/** A Set for integers that others choose. */
+/** A Set for untrusted integers. */
 export class SeededSet<K extends number | bigint> extends SeededMap<K, K> {
   add(key: K): void {
     this.set(key, key);
   }
 }
 
-/** V8 hashes a longer string by its length alone, in a Map and as the name of a property. */
+/**
+ * V8 hashes strings above this length by their length alone, both as Map keys and as property
+ * names.
+ */
 export const MAX_HASHED_LENGTH = 16_383;
 
-/** A long string is replaced by its digest, which as a number cannot equal a short one. */
+/**
+ * Replaces a long string with its digest. The digest is a bigint, so it cannot equal a short key.
+ */
 function placeOf(key: string): string | bigint {
   if (key.length <= MAX_HASHED_LENGTH) return key;
   return BigInt(`0x${createHash('sha256').update(SEED).update(key).digest('hex')}`);
 }
 
-/** A Map for strings of any length that others choose. It iterates in the order of insertion. */
+/** A Map for untrusted strings of any length. It iterates in insertion order. */
 export class StringMap<V> {
   readonly #values = new Map<string | bigint, V>();
   readonly #longKeys = new Map<bigint, string>();
@@ -207,8 +215,9 @@ export class StringMap<V> {
 }
 
 /**
- * A Set for such strings. Each lease has one, mostly with a single key, and a table would be over a
- * third of its memory. So the table is created for the second key.
+ * A Set for untrusted strings of any length. Each lease has one, usually with a single key, and a
+ * hash table would take over a third of the lease's memory. The table is therefore created only
+ * when a second key is added.
  */
 export class StringSet {
   #keys: Map<string | bigint, string> | string | null = null;
@@ -234,12 +243,12 @@ export class StringSet {
     else if (this.#keys === key) this.#keys = null;
   }
 
-  /** In the order of insertion. The set must not change meanwhile. */
+  /** Iterates in insertion order. The set must not change during the iteration. */
   [Symbol.iterator](): IterableIterator<string> {
     if (this.#keys instanceof Map) return this.#keys.values();
     return (this.#keys === null ? [] : [this.#keys]).values();
   }
 }
 
-/** What those who must not change a StringSet see of it. */
+/** A read-only view of a StringSet. */
 export type ReadonlyStringSet = Omit<StringSet, 'add' | 'delete'>;

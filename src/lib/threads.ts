@@ -5,8 +5,9 @@ const PRELOAD =
   /(?<!\S)(-r|--require|--import|--(experimental[-_])?loader)(=|\s+)("(\\.|[^"\\])*"|[^\s"])+/g;
 
 /**
- * Starts a thread without the modules that the process has preloaded: they would run again, and for
- * example open their port a second time. Only those of Yarn remain, which find its packages.
+ * Starts a thread without the modules that the process has preloaded, because they would run again
+ * and, for example, open their port a second time. Only Yarn's modules are kept, because they
+ * resolve its packages.
  */
 export function startThread(
   path: string,

@@ -1,4 +1,4 @@
-/* Times in messages. */
+/* Formats times for messages. */
 
 /** In UTC, without milliseconds. */
 export function formatTime(unixMs: number): string {

@@ -30,11 +30,13 @@ export const ETCD_VERSION = '3.7.1';
 /** The cluster version and the storage version in etcd's sense. */
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
-/** The advice for a cluster with members of 0.2.0, which this build does not run beside. */
+/**
+ * The advice for a cluster with members that run 0.2.0, which this build is not compatible with.
+ */
 export const UPGRADE_THROUGH_BRIDGE =
   'upgrade all members to 0.3.0 first; see docs/how-to/upgrade.md, "From 0.2.0"';
 
-/** What `--version` prints. The first two lines are like those of `etcdctl version`. */
+/** What `--version` prints. The first two lines have the format of `etcdctl version`. */
 export function versionText(): string {
   const api = withoutPatch(ETCD_VERSION);
   return `raftkv version: ${VERSION}\nAPI version: ${api}\nGit commit: ${COMMIT}\n`;

@@ -2,7 +2,7 @@
 
 const MAX_VOTERS = 9;
 
-/** Why a cluster cannot have this number of voters. Null: it can. */
+/** Returns why a cluster cannot have this number of voters, or null if it can. */
 export function voterCountProblem(voters: number): string | null {
   if (voters >= 1 && voters <= MAX_VOTERS && voters % 2 === 1) return null;
   const expected = `expected an odd number from 1 to ${MAX_VOTERS}, found ${voters}`;
@@ -11,9 +11,10 @@ export function voterCountProblem(voters: number): string | null {
 }
 
 /**
- * How many more voters may fail before writes stop. Negative: they have stopped.
+ * Returns how many more voters may fail before writes stop. A negative result means that writes
+ * have already stopped.
  *
- * @param sets the voters; during a joint change, the new and the old ones
+ * @param sets the set of voters, or the new and the old set during a joint change
  */
 export function toleranceOf<Voter>(
   sets: readonly (readonly Voter[])[],
@@ -33,7 +34,7 @@ interface Vote {
   readonly voteChange: string;
 }
 
-/** The new and the old voters. They are the same unless a joint change is under way. */
+/** Returns the new and the old voters. They are the same unless a joint change is in progress. */
 export function votersAmong<Member extends Vote>(members: readonly Member[]): [Member[], Member[]] {
   const without = (change: string) =>
     members.filter(({ isLearner, voteChange }) => !isLearner && voteChange !== change);
@@ -42,7 +43,7 @@ export function votersAmong<Member extends Vote>(members: readonly Member[]): [M
 
 /** Where a member runs. */
 export interface Location {
-  /** Absent or empty: it has none. */
+  /** Absent or empty if the member has no zone. */
   readonly zone?: string;
   readonly peerURLs: readonly string[];
 }

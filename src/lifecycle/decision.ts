@@ -21,7 +21,7 @@ export interface SelfManagedPolicy extends SelfManagementConfig {
 export interface StaticPolicy {
   readonly kind: 'static';
   readonly state: 'new' | 'existing';
-  /** An error matters only to a process without data. */
+  /** An error here matters only to a process without data. */
   readonly bootstrap: Bootstrap | ConfigError;
 }
 
@@ -46,11 +46,11 @@ export type NewIdentity = Pick<
 /** A process without data, and what it remembers of earlier surveys. */
 export interface JoiningState {
   readonly name: 'joining';
-  /** What this process answers. That includes its backups. */
+  /** What this process answers to surveys, including its backups. */
   readonly own: Replica;
   /** The latest answers of all surveys, the oldest first. */
   readonly recent: readonly Answer[];
-  /** Whether another process has ever answered that it has a place with backups. */
+  /** Whether another process has ever answered that it has a backup location. */
   readonly hasSeenOffer: boolean;
   /** The id of a cluster that this replica has seen, in hexadecimal. */
   readonly seenCluster: string | null;
@@ -61,13 +61,16 @@ export interface Wait {
   readonly reason: string;
   /** The replica still agrees to its proposal. */
   readonly isProposing?: boolean;
-  /** The start fails with this reason, unless it passes soon. */
+  /** The start fails with this reason unless the wait ends soon. */
   readonly isLimited?: boolean;
 }
 
 export type JoiningDecision =
   | Wait
-  /** Agree to a bootstrap by the first of `proposal`. Without `bootstrapper`: by this replica. */
+  /**
+   * Agree to a bootstrap by the first replica in `proposal`. If `bootstrapper` is undefined, that
+   * is this replica.
+   */
   | {
       readonly kind: 'propose';
       readonly proposal: readonly string[];
@@ -103,17 +106,17 @@ export function wait(reason: string): Wait {
 /** A member that runs, or has loaded its data and is about to start. */
 export interface MemberState {
   readonly name: 'member';
-  /** What it answers. */
+  /** What the member answers to surveys. */
   readonly own: Omit<MemberAnswer, 'url'>;
   /** Its data directory, for messages. */
   readonly dataPath: string;
   /** See `AuthStore.version`. It is 0 while authentication is disabled. */
   readonly authVersion: number;
-  /** It has no entries, or only a backup that can be restored again. */
+  /** The member has no entries, or has only a backup that can be restored again. */
   readonly hasNothingToLose: boolean;
   /** Whether it has had a leader since its start. */
   readonly hasHadLeader: boolean;
-  /** For how many election timeouts it has run. */
+  /** How long the member has been running, in election timeouts. */
   readonly runningTimeouts: number;
   /**
    * A replica that starts at a new address may be a copy that is meant for another cluster. So it
@@ -131,19 +134,19 @@ export interface Stay {
   readonly peers: readonly PeerAddress[];
   /** Discovery has shown an unconfirmed peer at its listed address. */
   readonly isConfirmed: boolean;
-  /** The members that have answered only at addresses that discovery lacks. */
+  /** The members that have answered only at addresses that discovery does not show. */
   readonly undiscovered: readonly bigint[];
   readonly secondCluster: MemberAnswer | undefined;
   /** A repair that the member ignores. */
   readonly outdatedRepair: Answer | undefined;
-  /** A member of another cluster that works, while this cluster has lost its majority. */
+  /** A member of another, working cluster. Set only while this cluster has lost its majority. */
   readonly otherLeader: Answer | undefined;
 }
 
 /** A replica whose member cannot start, because its data are damaged or superseded. */
 export interface UnusableState {
   readonly name: 'unusable';
-  /** Null if it cannot be read either. */
+  /** Null if the member id cannot be read either. */
   readonly memberId: bigint | null;
   readonly memberName: string;
   readonly error: Error;

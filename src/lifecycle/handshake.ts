@@ -10,7 +10,7 @@ import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import type { Caller, Handshake, HandshakeAnswer } from '../transport/handshake.js';
 
-/** Callers that are not members must not cause more than one survey in this time. */
+/** Callers that are not members can trigger at most one survey in this interval. */
 const ASK_INTERVAL_MS = 1_000;
 
 /* Callers act on the exact texts of these two refusals, and of REMOVED_TEXT. */
@@ -37,7 +37,10 @@ export interface HandshakeParts {
   readonly isRemoved: (id: bigint) => boolean;
   /** The other members, including those whose addition is not committed yet. */
   readonly peers: () => readonly PeerAddress[];
-  /** Asks the peers for the members, because this one may lag behind. Null if none answers. */
+  /**
+   * Asks the peers for the member list, because this member may lag behind. Null if no peer
+   * answers.
+   */
   readonly askForMembers: () => Promise<readonly PeerAddress[] | null>;
   /** Called when a peer claims that a repair has replaced the cluster of this member. */
   readonly onRepairClaimed: () => void;
@@ -91,7 +94,7 @@ export class MemberHandshake implements Handshake {
     return this.parts.isRemoved(peer) ? REMOVED_TEXT : null;
   }
 
-  /** Why an introduction is not meant for this member. */
+  /** The reason why an introduction is not meant for this member, or null if it is. */
   #findMismatch(theirs: Introduction): CallStatus | null {
     const { memberId, identity } = this.parts;
     const { fromId, toId } = theirs;
@@ -110,12 +113,13 @@ export class MemberHandshake implements Handshake {
     return fromId === memberId ? mismatch(`both ends claim to be member ${own}`) : null;
   }
 
-  /** Why a caller is not the member that it claims to be. */
+  /** The reason why a caller is not the member that it claims to be, or null if it is. */
   async #checkMembership(theirs: Introduction, caller: Caller): Promise<string | null> {
     const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
     const { fromId } = theirs;
     if (isRemoved(fromId)) {
-      // A caller of release 0.3.0 stops at REMOVED_TEXT without checking whether it may be wrong.
+      // A 0.3.0 caller stops when it receives REMOVED_TEXT, without checking whether the claim may
+      // be wrong.
       const own = identity.credentialsFor(fromId);
       const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
       return isCertain ? REMOVED_TEXT : 'the member was removed, but perhaps in another timeline';

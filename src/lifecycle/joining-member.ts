@@ -37,17 +37,19 @@ import {
 
 const MIN_PAUSE_MS = 50;
 const MAX_PAUSE_MS = 500;
-/** The length of a limited wait: the peers may be busy, or may not have applied an addition yet. */
+/**
+ * How long a limited wait lasts. The peers may be busy, or may not have applied the addition yet.
+ */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
-/** On a busy machine, the connections of many replicas that all ask each other take this long. */
+/** On a busy machine, connecting can take this long when many replicas all query each other. */
 const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
 
 export interface JoiningMemberParts extends Pick<Settings, 'zone' | 'lostCluster'> {
   readonly policy: () => Policy;
   readonly peerURLs: readonly string[];
   readonly clock: Clock;
-  /** Of a self-managed cluster that this replica creates. */
+  /** The first revision of a self-managed cluster that this replica creates. */
   readonly firstRevision: () => number;
   readonly random: Random;
   readonly logger: Logger;
@@ -58,7 +60,7 @@ export interface JoiningMemberParts extends Pick<Settings, 'zone' | 'lostCluster
   /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
   readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
   readonly hasNewAddress: () => Promise<boolean>;
-  /** Null if it has no place with backups, or must begin empty. */
+  /** Null if the process has no backup location, or must start empty. */
   readonly restorer: Restorer | null;
   /** Called before each pause, and before a restore. */
   readonly onWait: (reason: string) => Promise<void>;
@@ -68,9 +70,9 @@ export interface JoiningMemberParts extends Pick<Settings, 'zone' | 'lostCluster
  * A process without data. It asks the others, and does what `decide` says, until it has a cluster.
  *
  * Invariant: the id of a replica belongs to one proposal and one bootstrapper, the replica that
- * creates the cluster. A replica that agrees to others draws a new id, so a bootstrapper that is
- * slow, or returns after a crash, cannot count on it any more. No bootstrapper has a majority
- * alone, unless one voter is wanted.
+ * creates the cluster. A replica that agrees to a different proposal or bootstrapper draws a new
+ * id, so a bootstrapper that is slow, or returns after a crash, cannot count on that replica any
+ * more. No bootstrapper has a majority alone, unless one voter is wanted.
  */
 export class JoiningMember {
   #id: bigint;
@@ -115,9 +117,10 @@ export class JoiningMember {
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
       signal?.throwIfAborted();
       if (hasAnswers(found) && (await this.parts.hasNewAddress())) throw new AddressChangedError();
-      // A replica counts as long as it answers, also if discovery loses it.
+      // A replica counts as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // A bootstrap needs all answers anyway. Calls that time out would only be repeated.
+      // A bootstrap needs all answers anyway, so raise the timeout instead of repeating calls that
+      // time out.
       const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
       timeoutMs = needsTime
         ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)
@@ -148,7 +151,7 @@ export class JoiningMember {
       await restorer?.refresh();
     } else if (policy().kind === 'selfManaged') {
       const isListed = established.some(({ members }) => members.some(({ id }) => id === this.#id));
-      // A bootstrap that this replica has agreed to must not count on it any more.
+      // Draw a new id, so that a bootstrap that this replica agreed to can no longer count on it.
       if (!isListed && this.#promised.length > 0) this.#promise([], undefined);
       if (id !== formatId(seen.clusterId)) await recordSeenCluster(disk, seen.clusterId);
     }
@@ -194,7 +197,8 @@ export class JoiningMember {
   async #request(members: readonly MemberAnswer[]): Promise<NewIdentity | Wait> {
     const { random, peerURLs, admit } = this.parts;
     const { url, cluster } = members[random.below(members.length)] as MemberAnswer;
-    // An earlier request was successful without a response, and the leader has given up on the id.
+    // An earlier request succeeded, but its response was lost and the leader has since removed the
+    // id.
     if (cluster.removedIds.includes(this.#id)) this.#id = randomId(random);
     try {
       return this.#join(this.#id, await admit(url, { id: this.#id, peerURLs }));
@@ -231,12 +235,12 @@ export class JoiningMember {
   }
 }
 
-/** The backoff between two surveys of a process that waits. */
+/** The backoff between two surveys while a process waits. */
 export function nextPauseMs(pauseMs: number): number {
   return Math.min(Math.max(MIN_PAUSE_MS, 2 * pauseMs), MAX_PAUSE_MS);
 }
 
-/** Not 0. */
+/** Never returns 0. */
 export function randomId(random: Random): bigint {
   return (BigInt(random.below(2 ** 32)) << 32n) | BigInt(1 + random.below(2 ** 32 - 1));
 }

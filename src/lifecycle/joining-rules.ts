@@ -34,7 +34,8 @@ const EACH_ADDRESS =
   'such as a headless service';
 
 /**
- * Joins a cluster if any answer has one. Otherwise bootstraps one, if nothing speaks against it.
+ * Joins a cluster if any answering replica has one. Otherwise bootstraps a cluster, unless
+ * something prevents it.
  */
 export function decideSelfManaged(
   state: JoiningState,
@@ -50,7 +51,10 @@ export function decideSelfManaged(
   return obstacle === null ? bootstrap(own, answers, voters) : wait(obstacle);
 }
 
-/** One replica with another `--voters` must not decide for the cluster, even if it creates it. */
+/**
+ * Uses the median, because a single replica with a different `--voters` must not decide for the
+ * cluster, even if it creates the cluster.
+ */
 function medianVoters(own: number, answers: readonly Answer[]): number {
   const values = [own, ...answers.flatMap(({ voters }) => voters || [])].sort((a, b) => a - b);
   return values[Math.floor(values.length / 2)] ?? own;
@@ -89,7 +93,7 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
   return { kind: 'request', members: led };
 }
 
-/** When all members have started, only one of 0.2.0 keeps the command version from rising. */
+/** Once all members have started, only a 0.2.0 member can keep the command version from rising. */
 function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
   const haveAllStarted = cluster.members.every(({ name }) => name !== '');
   return id === leaderId && haveAllStarted && cluster.commandVersion === FIRST_COMMAND_VERSION;
@@ -125,7 +129,7 @@ function configurationOf({ configuration, cluster }: MemberAnswer): Configuratio
   return { voters, learners: [] };
 }
 
-/** Why the replicas must not create a cluster, although none of them has one. */
+/** The reason why the replicas must not create a cluster although none of them has one, or null. */
 function obstacleToBootstrap(
   { own, recent, seenCluster }: JoiningState,
   { answers, withOwnId, gaps }: Survey,
@@ -157,7 +161,8 @@ function obstacleToBootstrap(
   if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
   const { voters } = policy;
   if (urls.length >= voters) return null;
-  // A load balancer may always choose the same replica. With fewer voters, each would bootstrap.
+  // A load balancer may always choose the same replica. If the operator then lowered the number of
+  // voters, each replica would bootstrap its own cluster.
   const [forwarded] = indirect;
   const otherwise = forwarded
     ? `. If ${forwarded.url} is a load balancer, ${EACH_ADDRESS}`
@@ -168,7 +173,10 @@ function obstacleToBootstrap(
   );
 }
 
-/** After one change, another replica may just have got the address. */
+/**
+ * Requires more than one change, because a single change may only mean that another replica has
+ * taken over the address.
+ */
 function isLoadBalancer(url: string, recent: readonly Answer[]): boolean {
   const replicas = recent.filter((answer) => answer.url === url).map(urlOf);
   const changes = replicas.slice(1).filter((replica, place) => replica !== replicas[place]);
@@ -176,8 +184,9 @@ function isLoadBalancer(url: string, recent: readonly Answer[]): boolean {
 }
 
 /**
- * When all replicas propose the same list, its first one creates the cluster: the one with the
- * newest backup, or else with the lowest URL. The other voters find their ids in it, and start too.
+ * When all replicas propose the same list, the first replica in it creates the cluster. That is the
+ * replica with the newest backup, or else the one with the lowest URL. The other voters find their
+ * ids in the new cluster and start too.
  */
 function bootstrap(own: Replica, answers: readonly Answer[], voters: number): JoiningDecision {
   const beginning = chooseBeginning([own, ...answers].map(candidateOf));
@@ -207,7 +216,7 @@ function bootstrap(own: Replica, answers: readonly Answer[], voters: number): Jo
   return { kind: 'restore', members, choice: beginning };
 }
 
-/** Those that a leader would choose, so that no vote has to move after the bootstrap. */
+/** The voters that a leader would choose, so that no vote has to move after the bootstrap. */
 function firstVoters(own: Replica, others: readonly Answer[], voters: number): MemberRecord[] {
   const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
   const candidates = [own, ...sorted].map((replica) =>
@@ -217,8 +226,8 @@ function firstVoters(own: Replica, others: readonly Answer[], voters: number): M
 }
 
 /**
- * All initial members must begin with the same records. Each publishes the rest when it starts. If
- * it never does, the autopilot must be able to replace it.
+ * All initial members must begin with the same records. Each member publishes its remaining fields
+ * when it starts. If a member never starts, the autopilot must be able to replace it.
  */
 function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {

@@ -37,7 +37,7 @@ type State<Served> =
     }
   /** Its member runs, and a MemberMonitor checks whether it may stay. */
   | { readonly name: 'running' }
-  /** Its data are damaged or superseded, and stay until the cluster can do without them. */
+  /** Its data are damaged or superseded, and are kept until the cluster can do without them. */
   | { readonly name: 'unusable'; readonly error: Error }
   /** Empties the data directory. */
   | { readonly name: 'emptying'; readonly reason: MemberError; readonly isKept: boolean }
@@ -67,7 +67,7 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   if (!(error instanceof MemberError)) return failed;
   const emptying = (isKept: boolean) => ({ name: 'emptying', reason: error, isKept }) as const;
   if (error instanceof AbandonedClusterError) return emptying(false);
-  // Empty databases must not replace the data that were set aside before.
+  // Empty databases must not replace data that were set aside earlier.
   const isEmpty = member === 'empty';
   if (isSupersededError(error)) return isEmpty ? emptying(false) : { name: 'unusable', error };
   const hasEnded = error.code === 'MEMBER_REMOVED' || error.code === 'MEMBER_REPLACED';
@@ -82,7 +82,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
  */
 export class Lifecycle<Served> {
   /**
-   * What `MemberHost.serve` has returned for the latest member. It has stopped during a restart.
+   * What `MemberHost.serve` has returned for the latest member. During a restart, that member has
+   * already stopped.
    */
   current!: Served;
   /** Everything that the current state has opened. */
@@ -204,7 +205,8 @@ export class Lifecycle<Served> {
       },
     });
     try {
-      // Other static members usually start at once, and clients would find a port without gRPC.
+      // Do not open the ports yet for a static member that restores nothing. It usually starts at
+      // once, and clients would find a port without gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
       return { name: 'starting', site, identity: await joining.run(signal), hasData: false };
     } finally {
@@ -267,9 +269,11 @@ export class Lifecycle<Served> {
     const next = this.#stateAfter(error, isEmpty ? 'empty' : 'running');
     // Nothing is closed first, because a disk that has failed may hang.
     if (next.name === 'failed') return onFailure(asError(error));
-    // A member that leaves its cluster when it stops is removed meanwhile.
+    // The process is stopping. A member that leaves its cluster on stop is removed during that
+    // time.
     if (signal.aborted) return;
-    // A copy must not join the cluster of its original, unless its own discovery shows that one.
+    // A copy must not join the cluster of its original, unless its own discovery shows that
+    // cluster.
     this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.confirmedUrls;
     this.#restart = this.#restart
       .then(() => this.#resources.close())
@@ -279,7 +283,10 @@ export class Lifecycle<Served> {
       });
   }
 
-  /** The replica answers no survey meanwhile, so nobody takes it for empty and bootstraps. */
+  /**
+   * The replica answers no surveys in this state, so that no other replica assumes it is empty and
+   * bootstraps a cluster.
+   */
   async #awaitReplacement(error: Error, signal: AbortSignal): Promise<State<Served>> {
     const { clock, logger, network, waiting, folders, policy, settings } = this.ports;
     const isDamaged = !isSupersededError(error);

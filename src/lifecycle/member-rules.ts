@@ -1,4 +1,7 @@
-/* The rules for a process that has data: whether its member may stay, and when its data may go. */
+/*
+ * The rules for a process that has data: whether its member may stay, and when its data may be set
+ * aside.
+ */
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { majorityOf } from '../lib/voters.js';
@@ -29,7 +32,7 @@ import {
 
 /** The first reason to leave that applies ends the member. */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
-  // A member that may be a copy believes only what its own discovery shows.
+  // A member that may be a copy trusts only what its own discovery shows.
   const found = state.unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const reason =
     whyReplaced(state, found) ??
@@ -57,7 +60,7 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   };
 }
 
-/** Whether a member list has other URLs for a member than the ones at which it runs. */
+/** Whether a member list has URLs for a member that differ from the URLs at which it runs. */
 export function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAddress[]): boolean {
   return members.some((listed) => listed.id === id && listed.peerURLs.join() !== peerURLs.join());
 }
@@ -70,7 +73,7 @@ function peersIn({ own }: MemberState, answers: readonly Answer[]): MemberAnswer
     .filter(({ id }) => !own.cluster.removedIds.includes(id));
 }
 
-/** The answers from clusters that a repair has made of this one, without this member. */
+/** The answers from clusters that a repair has created from this cluster, without this member. */
 function successorsIn({ own }: MemberState, { answers }: Survey): MemberAnswer[] {
   return answers
     .filter(hasCluster)
@@ -78,7 +81,10 @@ function successorsIn({ own }: MemberState, { answers }: Survey): MemberAnswer[]
     .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
 }
 
-/** A repair by a member that has missed changes of users and roles may not have been allowed. */
+/**
+ * If the repairing member had missed changes of users and roles, the repair may have been
+ * unauthorized.
+ */
 function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: MemberAnswer): boolean {
   const place = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
   return authVersion > (cluster.ancestorAuthVersions[place] ?? 0);
@@ -86,8 +92,8 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 
 /**
  * A repair has replaced the cluster. This applies even while the member has a leader. A member
- * leaves its cluster when it is repaired, so if one still runs in this cluster, the repair was made
- * with a copy of its data, and replaces nothing.
+ * leaves its cluster when it performs a repair. So if that member still runs in this cluster, the
+ * repair was made from a copy of its data and replaces nothing.
  */
 function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
   const running = peersIn(state, found.answers).map(({ id }) => id);
@@ -127,7 +133,7 @@ function findDuplicate({ own }: MemberState, { withOwnId }: Survey): MemberAnswe
 
 /**
  * The member has missed its removal. A member with a leader learns the truth from its log. A peer
- * without a leader does not count, because its log may have diverged from that of a majority.
+ * without a leader does not count, because its log may have diverged from the majority's log.
  */
 function whyRemoved({ own }: MemberState, { answers }: Survey): RaftkvError | null {
   const isRemoved = answers
@@ -138,11 +144,12 @@ function whyRemoved({ own }: MemberState, { answers }: Survey): RaftkvError | nu
 }
 
 /**
- * A temporary directory may be left over from a cluster that has ended. It gives way if its cluster
- * has had no leader since the start, and a newer cluster has one.
+ * A temporary directory may be left over from a cluster that has ended. The member leaves if its
+ * cluster has had no leader since the start, and a newer cluster has one.
  *
  * The other cluster may be the one that is left over, because its only voter leads at once. Without
- * `dataDir`, the first revision of a cluster grows with the time, so the higher one is the newer.
+ * `dataDir`, the first revision of a cluster grows with time, so the cluster with the higher
+ * revision is the newer one.
  */
 function whyLeftOver(
   { own, hasHadLeader }: MemberState,
@@ -187,7 +194,7 @@ function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   if (present.some(({ leaderId }) => leaderId !== 0n)) return false;
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
   const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
-  // After a restore, only the member that restored has the data at first.
+  // After a restore, only the member that performed the restore has the data at first.
   return !present.some(hasData) || presentVoters.length < majorityOf(voters.length);
 }
 
@@ -203,7 +210,7 @@ function findOtherLeader({ own }: MemberState, { answers }: Survey): Answer | un
     .find(({ cluster }) => relate(own.cluster, cluster) !== 'successor');
 }
 
-/** A split brain: another cluster that has committed entries, or a copy of this one. */
+/** Detects a split brain: another cluster that has committed entries, or a copy of this cluster. */
 function findSecondCluster(state: MemberState, found: Survey): MemberAnswer | undefined {
   const { own } = state;
   // After a repair, the other remaining members need a moment to notice it.
@@ -217,15 +224,15 @@ function findSecondCluster(state: MemberState, found: Survey): MemberAnswer | un
 }
 
 /**
- * Damaged or superseded files may be the last copy of some entries. So they stay until discovery
- * shows that their cluster has a leader without them.
+ * Damaged or superseded files may be the last copy of some entries. So they are kept until
+ * discovery shows that their cluster has a leader without them.
  */
 export function decideForUnusableData(
   { memberId, memberName, error }: UnusableState,
   { answers, withOwnId, gaps }: Survey,
   policy: Policy,
 ): UnusableDecision {
-  // A repair lists the ID among the removed ones too.
+  // A repair also lists the ID among the removed IDs.
   const isOwnCluster = ({ leaderId, cluster: { members, removedIds } }: MemberAnswer): boolean =>
     memberId === null
       ? members.some(({ id, name }) => name === memberName && id !== leaderId)
@@ -236,7 +243,7 @@ export function decideForUnusableData(
   if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
 
   const isDamaged = !isSupersededError(error);
-  // Its own address is one gap.
+  // The replica's own address counts as one gap.
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };

@@ -16,11 +16,13 @@ import type { Network } from './ports.js';
 import { addedMembers, isRunning } from './static-rules.js';
 import { ask, hasAnswers, hasCluster, NO_ANSWER, type Survey, survey } from './survey.js';
 
-/** How often a member checks whether a survey is due. Without a leader, one always is. */
+/** How often a member checks whether a survey is due. Without a leader, a survey is always due. */
 const POLL_MS = 500;
 /** The interval of routine surveys, in election timeouts. */
 const SECOND_CLUSTER_TIMEOUTS = 10;
-/** The same for a follower that has found nothing new. */
+/**
+ * The interval of routine surveys for a follower that has found nothing new, in election timeouts.
+ */
 const CALM_TIMEOUTS = 60;
 /** How long the first election waits for initial members, in election timeouts. */
 const BOOTSTRAP_TIMEOUTS = 2;
@@ -42,8 +44,8 @@ export interface MonitorParts {
 }
 
 /**
- * Surveys the others on behalf of a member, and does what `decide` says: it stops the member, or
- * keeps it connected. It also answers the surveys of the others.
+ * Surveys the other processes on behalf of a member, and does what `decide` says: it stops the
+ * member, or keeps it connected. It also answers their surveys.
  *
  * A replica uses the addresses that discovery shows until it has a leader and the member list has
  * its present URLs. So of any two members, either one finds the other by discovery, or both are in
@@ -100,7 +102,7 @@ export class MemberMonitor {
     this.parts.setPeers(this.#peers);
   }
 
-  // Answers to the others
+  // Answers to other processes
 
   describe(): MemberState['own'] {
     const { member } = this;
@@ -128,7 +130,7 @@ export class MemberMonitor {
     };
   }
 
-  /** Adds a replica that asks for it, if it answers at its URLs. This finds a wrong URL. */
+  /** Adds a replica that asks for it, if it answers at its URLs. This check catches a wrong URL. */
   async admit(args: AdmitArgs): Promise<ClusterDescription> {
     const { network, signal } = this.parts;
     for (const url of args.peerURLs) {
@@ -144,7 +146,7 @@ export class MemberMonitor {
   // Surveys
 
   /**
-   * Call it before the member starts. The only voter needs no peer to lead, so a copy of its data
+   * Call this before the member starts. A sole voter needs no peer to lead, so a copy of its data
    * or old temporary files would accept writes until the first survey.
    *
    * @throws the reason why the member must not start
@@ -169,8 +171,8 @@ export class MemberMonitor {
   }
 
   /**
-   * Delays the first election of a static cluster until the other initial members have answered.
-   * One that has data of another cluster may be restarting just now.
+   * Delays the first election of a static cluster until the other initial members have answered. A
+   * member with data of another cluster may be restarting at this moment.
    */
   async awaitInitialMembers(): Promise<void> {
     const { member } = this;
@@ -231,7 +233,7 @@ export class MemberMonitor {
     return ask(urls, (url) => this.parts.network.describePeer(url, signal), this.member.memberId);
   }
 
-  /** Stops the member if it must leave. Null if it has stopped, for whatever reason. */
+  /** Stops the member if it must leave. Returns null if the member has stopped for any reason. */
   #decide(found: Survey): Stay | null {
     if (this.member.isStopped) return null;
     const decision = decide(this.#state(), found, this.parts.policy());
@@ -308,7 +310,8 @@ export class MemberMonitor {
     this.setListed();
     const missing = this.#missingPeers.map(formatId);
     if (missing.length > 0) {
-      // The old address stays in the list meanwhile, so that a restart does not end the caution.
+      // The old address stays in the member list for now, so that the member still treats its peers
+      // as unconfirmed after a restart.
       const text = 'this member has a new address, and --join does not show all of its peers';
       return this.#log.warn('moved', { missing }, text);
     }
@@ -322,7 +325,7 @@ export class MemberMonitor {
     }
   }
 
-  /** The most recent member list among those of the peers. */
+  /** The most recent of the peers' member lists. */
   async #askForMembers(): Promise<readonly PeerAddress[] | null> {
     const { answers } = await this.#ask(urlsIn(this.#peers));
     // Each membership change adds a member or a removed ID.
@@ -345,8 +348,9 @@ export class MemberMonitor {
   }
 
   /**
-   * Each member reports the flaws of its own `--join`, which matter only at the next bootstrap. The
-   * leader reports a split brain. Both clusters go on, because only an operator can choose one.
+   * Each member reports the problems with its own `--join`, which matter only at the next
+   * bootstrap. The leader reports a split brain. Both clusters keep running, because only an
+   * operator can choose one.
    */
   #report({ undiscovered, secondCluster }: Stay, { gaps }: Survey): void {
     const { member } = this;

@@ -33,13 +33,13 @@ export interface LifecyclePorts<Served> {
   readonly firstRevision: () => number;
   /** Finds the address of this machine and opens the data directory, for one start of a member. */
   open(resources: Resources, signal: AbortSignal): Promise<Site<Served>>;
-  /** Called when a member runs, except for the first. */
+  /** Called each time a member has started, except for the first member. */
   readonly onRestarted: () => void;
   /** Called when the process has failed permanently, after its first member has started. */
   readonly onFailure: (error: Error) => void;
 }
 
-/** Calls to other processes, each on a connection of its own and with a time limit. */
+/** Calls to other processes, each on its own connection and with a time limit. */
 export interface Network {
   /** In a static cluster, it discovers the other members in `--initial-cluster`. */
   discovery(signal: AbortSignal): Discovery;
@@ -66,13 +66,13 @@ export interface Site<Served> {
   readonly disk: Disk;
   /** Sorted. */
   readonly peerURLs: readonly string[];
-  /** Null if the process has no place with backups, or must begin empty. */
+  /** Null if the process has no backup location, or must start empty. */
   restorer(): Restorer | null;
   /** @param hasData whether the member has started before */
   prepare(identity: NewIdentity, hasData: boolean): Promise<MemberHost<Served>>;
 }
 
-/** The surroundings of one member. */
+/** The environment in which one member runs. */
 export interface MemberHost<Served> {
   readonly options: MemberOptions;
   readonly ports: Omit<MemberPorts, 'onFailure'>;
@@ -85,6 +85,6 @@ export interface MemberHost<Served> {
 
 export interface MemberSignals {
   readonly failed: AbortSignal;
-  /** Aborted before the member hands its vote and its leadership over. */
+  /** Aborted before the member hands over its vote and its leadership. */
   readonly stopping: AbortSignal;
 }

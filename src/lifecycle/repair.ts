@@ -1,7 +1,7 @@
 /*
  * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
  * which it is the only member (docs/design/lifecycle.md). This happens before the member starts.
- * `raftkv repair` restarts a member for it, after the checks of `planRepair`.
+ * `raftkv repair` restarts a member for this purpose, after the checks of `planRepair`.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
@@ -44,10 +44,11 @@ export interface RepairParts {
 }
 
 /**
- * Call it before each start of a member. It repairs if there is a trigger, and completes a repair
- * that was interrupted. The flag acts once, and again after a start without it.
+ * Call this before each start of a member. It repairs if there is a trigger, and completes a repair
+ * that was interrupted. The flag takes effect only once. It can take effect again only after a
+ * start without it.
  *
- * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. The data are unchanged then
+ * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. In both cases the data are unchanged
  */
 export async function repairIfDue(
   trigger: RepairTrigger | null,
@@ -71,7 +72,7 @@ export async function repairIfDue(
 }
 
 /**
- * Call it for each member that starts while the flag is set, before it receives data. A replica
+ * Call this for each member that starts while the flag is set, before it receives data. A replica
  * that has joined again has a new marker, and the flag must not act on that member either.
  */
 export async function markFlagAsUsed(disk: Disk): Promise<void> {
@@ -106,8 +107,9 @@ async function repair(
         throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
       }
     }
-    // After the checks, so that a rejected member can return to its cluster. Before the data
-    // change, because a member that is a majority by itself must never use the old cluster id.
+    // The repair is recorded after the checks, so that a rejected member can return to its cluster.
+    // It is recorded before the data change, because a member that is a majority by itself must
+    // never use the old cluster id.
     await record('begun');
     const revision = await keepOnlyMember(data, marker.memberId, clusterId, parts);
     // The stage `done` keeps the flag from acting again at the next start.
@@ -124,7 +126,7 @@ async function repair(
   }
 }
 
-/** The ids of this member and of those of its cluster that run. */
+/** The ids of this member and of the running members of its cluster. */
 async function answeringMembers(
   { raftStore }: MemberDisk,
   { memberId, clusterId }: MemberMarker,
@@ -137,11 +139,11 @@ async function answeringMembers(
 }
 
 /**
- * Makes the data of a stopped member the beginning of a child of its timeline. The members of the
- * parent stop when they learn of it. Can be repeated after a crash.
+ * Turns the data of a stopped member into the start of a child timeline. Members of the parent
+ * timeline stop when they learn of the child. Can be repeated after a crash.
  *
  * All entries of the log are applied, committed or not, and then compacted. So it does not matter
- * which change of the members was in progress.
+ * which membership change was in progress.
  *
  * @returns the new revision
  */
@@ -151,7 +153,8 @@ async function keepOnlyMember(
   timelineId: bigint,
   { wallClock, logger }: RepairParts,
 ): Promise<number> {
-  // The caller was checked against these users. The entries that follow may not be committed.
+  // The caller was authorized against this version of the users. The later entries may not be
+  // committed.
   const authVersion = keySpace.kv.auth.version;
   const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
   const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
@@ -162,7 +165,7 @@ async function keepOnlyMember(
     const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
     return { table: 'member', key: encodeMemberKey(member.id), value };
   });
-  // The alarms of the other members would refuse writes for ever.
+  // Alarms of the removed members would block writes permanently.
   const alarms = kv.alarms
     .list()
     .filter((alarm) => alarm.memberId !== memberId)
@@ -177,7 +180,7 @@ async function keepOnlyMember(
   await raftStore.compact({ index: kv.appliedIndex, term: kv.appliedTerm, configuration });
   await raftStore.saveKnownMembers(members.filter(({ id }) => id === memberId));
   await raftStore.saveTimeline({ ...kv.timeline, id: timelineId });
-  // The data may have been refused in the old cluster. The new one has no others.
+  // The old cluster may have refused these data, but they are the only data of the new cluster.
   await raftStore.saveIncarnations({
     published: raftStore.incarnations.published + SKIPPED_INCARNATIONS,
     isRefused: false,

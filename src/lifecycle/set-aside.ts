@@ -18,12 +18,18 @@ export interface DataFolders extends Pick<Disk, 'writeFile'> {
   archive(suffix: string): Promise<void>;
 }
 
-/** From now on the replica bootstraps no cluster, until an operator says that this one is lost. */
+/**
+ * Records a cluster. From then on the replica never bootstraps a cluster, until an operator
+ * declares the recorded cluster lost.
+ */
 export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigint): Promise<void> {
   return disk.writeFile(SEEN_CLUSTER_FILE, Buffer.from(`${formatId(clusterId)}\n`));
 }
 
-/** A replica that has kept data must never bootstrap an empty cluster in their place. */
+/**
+ * Sets the data aside and records their cluster, because a replica that has kept data must never
+ * bootstrap an empty cluster in their place.
+ */
 export async function setDataAside(folders: DataFolders, nowMs: number): Promise<void> {
   const former = await folders.readMarker('current');
   await recordSeenCluster(folders, former?.clusterId ?? 0n);
@@ -32,8 +38,9 @@ export async function setDataAside(folders: DataFolders, nowMs: number): Promise
 }
 
 /**
- * Call it before the data that were set aside are replaced or deleted. If they belong to another
- * cluster than the current data, they may be its only copy, so they get a name of their own.
+ * Call this before the data that were set aside are replaced or deleted. If they belong to a
+ * different cluster than the current data, they may be that cluster's only copy, so they are
+ * archived under their own name.
  */
 export async function keepOtherCluster(folders: DataFolders, nowMs: number): Promise<void> {
   const aside = await folders.readMarker('setAside');

@@ -31,7 +31,8 @@ import {
 } from './survey.js';
 
 /**
- * Without a leader this many election timeouts after its start, a member checks its data directory.
+ * A member that has no leader this many election timeouts after its start checks its data
+ * directory.
  */
 const LEADERLESS_TIMEOUTS = 5;
 
@@ -39,7 +40,10 @@ const HOW_TO_JOIN =
   'to join it, add this member with `raftkv member add` and start it with ' +
   '--initial-cluster-state existing';
 
-/** For a process without data. As in etcd, it waits for nobody, except to restore. */
+/**
+ * Decides for a process without data. As in etcd, it does not wait for other members, except to
+ * restore a backup.
+ */
 export function decideStatic(
   { own, hasSeenOffer }: JoiningState,
   found: Survey,
@@ -50,7 +54,8 @@ export function decideStatic(
   const members = found.answers.filter(hasCluster);
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
-  // A member that was once replaced still has the state `existing` when all have lost their data.
+  // A member that was once replaced still has the state `existing` when all members have lost their
+  // data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -62,7 +67,7 @@ export function decideStatic(
   return { kind: 'bootstrap', clusterId, members: initialMemberRecords(initial.members) };
 }
 
-/** For a member: a sign that it runs with the data directory or the options of another cluster. */
+/** Looks for signs that a member runs with the data directory or the options of another cluster. */
 export function findStaticConflict(
   state: MemberState,
   found: Survey,
@@ -79,7 +84,7 @@ export function findStaticConflict(
   );
 }
 
-/** The members by which `--initial-cluster` has been extended since the bootstrap. */
+/** The members that were added to `--initial-cluster` after the bootstrap. */
 export function addedMembers(
   { own: { cluster } }: MemberState,
   { bootstrap: initial }: StaticPolicy,
@@ -91,7 +96,10 @@ export function addedMembers(
   return cluster.members.length + added.length <= initial.members.length ? added : [];
 }
 
-/** These members may have bootstrapped a cluster while they could not reach the first one. */
+/**
+ * The added members may have bootstrapped a cluster while they could not reach the original
+ * cluster.
+ */
 function findClusterOfAdded(
   state: MemberState,
   answers: readonly MemberAnswer[],
@@ -113,7 +121,10 @@ function findClusterOfAdded(
   );
 }
 
-/** So many peers belong to another cluster that this member can never have a majority. */
+/**
+ * Detects that this member can never have a majority, because too many peers belong to another
+ * cluster.
+ */
 function findWrongDirectory(
   { own, dataPath, runningTimeouts }: MemberState,
   answers: readonly MemberAnswer[],
@@ -197,7 +208,7 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
           'start it with --initial-cluster-state existing',
       );
     }
-    // What a minority of another cluster knows of this member does not count.
+    // Ignore what a minority from another cluster knows about this member.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {
@@ -209,7 +220,9 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
   if (conflict) throw conflict;
 }
 
-/** A late member of a cluster that runs bootstraps nothing, so it ignores other clusters. */
+/**
+ * A member that starts late in a running cluster bootstraps nothing, so it ignores other clusters.
+ */
 function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint): MemberError | null {
   const other = answers.find(({ cluster }) => cluster.clusterId !== clusterId);
   if (other === undefined || isRunning(answers, clusterId)) return null;
@@ -226,7 +239,10 @@ export function isRunning(answers: readonly MemberAnswer[], clusterId: bigint): 
   return answers.some(({ cluster }) => cluster.clusterId === clusterId && isEstablished(cluster));
 }
 
-/** Whether `voters` have no majority without those at whose URLs another cluster answers. */
+/**
+ * Whether `voters` lack a majority when the voters at whose URLs another cluster answers are
+ * excluded.
+ */
 function lacksMajority(
   voters: readonly Pick<MemberRecord, 'peerURLs'>[],
   answers: readonly MemberAnswer[],
@@ -270,7 +286,7 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
   return { ...added, kind: 'join', memberId: added.own.id };
 }
 
-/** How the cluster of a member differs from the list, in the words of etcd. */
+/** Describes how a member's cluster differs from `--initial-cluster`, using etcd's wording. */
 function mismatchOf(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
   const { members } = answer.cluster;
   const named = members.map((one) => ({ ...one, name: one.name || formatId(one.id) }));

@@ -3,12 +3,15 @@ import { asError } from '../lib/errors.js';
 import { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 
-/** How long a process waits for an answer, unless it says otherwise. */
+/** The default time that a process waits for an answer. */
 export const DESCRIBE_TIMEOUT_MS = 2_000;
 
 /** How a process finds the others. All calls have a time limit. */
 export interface Discovery {
-  /** Their peer URLs, with or without its own. May be late or incomplete. */
+  /**
+   * The peer URLs of the processes, possibly including this one. The list may be outdated or
+   * incomplete.
+   */
   readonly discover: () => Promise<readonly string[]>;
   /** Rejects with the reason if there is no answer. */
   readonly describe: (url: string, timeoutMs?: number) => Promise<Replica>;
@@ -26,20 +29,25 @@ export type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
 
 /** The result of asking all addresses once. */
 export interface Survey {
-  /** One for each other process, also if it answers at several addresses. Sorted by `url`. */
+  /** One for each other process, even if it answers at several addresses. Sorted by `url`. */
   readonly answers: readonly Answer[];
-  /** The same for the discovered addresses alone. */
+  /** Like `answers`, but only for the discovered addresses. */
   readonly discovered: readonly Answer[];
-  /** The answers with the ID of this process: its own, and those from copies of its data. */
+  /**
+   * The answers with the ID of this process: its own answer, and answers from copies of its data.
+   */
   readonly withOwnId: readonly Answer[];
-  /** What is unknown, such as a discovered address without an answer. Empty: all have answered. */
+  /**
+   * Describes what the survey could not find out, such as a discovered address that did not answer.
+   * Empty if all addresses answered.
+   */
   readonly gaps: readonly string[];
 }
 
 /**
  * Asks all discovered addresses. Never rejects.
  *
- * @param known further addresses to ask. It is no gap if one of them does not answer
+ * @param known further addresses to ask. A missing answer from them does not count as a gap
  */
 export async function survey(
   discovery: Discovery,
@@ -84,7 +92,10 @@ export function hasAnswers({ answers, withOwnId }: Survey): boolean {
   return answers.length + withOwnId.length > 0;
 }
 
-/** Anybody can forward a call, and a copy of a member answers at another address than the known. */
+/**
+ * Keeps one answer per process and prefers direct answers, because any proxy can forward a call,
+ * and a copy of a member answers at a different address than the known one.
+ */
 function oneForEach(answers: readonly Answer[]): Answer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
   return preferred
@@ -92,7 +103,7 @@ function oneForEach(answers: readonly Answer[]): Answer[] {
     .sort((a, b) => (a.url < b.url ? -1 : 1));
 }
 
-/** A copy of a member keeps its id when a repair makes it a cluster of its own. */
+/** A copy of a member keeps its id when a repair turns it into a separate cluster. */
 function isSameMember(one: Answer, other: Answer): boolean {
   if (one.id !== other.id) return false;
   return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;
@@ -107,7 +118,10 @@ export function hasCluster(answer: Answer): answer is MemberAnswer {
   return answer.cluster !== undefined;
 }
 
-/** The cluster has committed an entry. Until then it admits nobody, and has nothing to lose. */
+/**
+ * Whether the cluster has committed an entry. Until then it admits no replicas and has nothing to
+ * lose.
+ */
 export function isEstablished({ members, timeline }: ClusterDescription): boolean {
   return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
 }

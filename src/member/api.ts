@@ -35,15 +35,15 @@ export { hasVote } from '../raft/node.js';
  * application use it.
  *
  * A call fails with a KvError when the state machine refuses it; then it was not executed. It fails
- * with a MemberError when the member or the cluster cannot execute it; errors.ts says for which
- * codes the outcome is unknown.
+ * with a MemberError when the member or the cluster cannot execute it; errors.ts lists the codes
+ * that leave the outcome unknown.
  *
  * While authentication is enabled, a call whose caller lacks the permission fails with
  * KV_PERMISSION_DENIED, KV_USER_EMPTY or KV_AUTH_OLD_REVISION.
  *
- * `propose`, `range` and `txn` take a callback, since they are hot: a promise costs 3 to 4 % of the
- * CPU time of a linearizable get (embedded member, 64 gets under way). Everywhere else `promised`
- * turns them into promises.
+ * `propose`, `range` and `txn` take a callback, because they are on the hot path, and a promise
+ * costs 3 to 4 % of the CPU time of a linearizable get (embedded member, 64 gets in flight).
+ * Everywhere else `promised` turns them into promises.
  */
 export interface MemberApi {
   readonly memberId: bigint;
@@ -60,25 +60,31 @@ export interface MemberApi {
   readonly scheduler: TurnScheduler;
   readonly admission: Pick<Admission, 'refusesUnread'>;
   status(): MemberStatus;
-  /** The latest configuration in the log says who votes. The list of members may differ. */
+  /**
+   * The latest configuration in the log determines the voters. It may differ from the member list.
+   */
   readonly consensus: { readonly configuration: Configuration };
   /**
-   * Whether this member is the leader, and has applied everything that was committed until an
-   * election timeout ago, and all that its followers may have committed since. If a lease exists
-   * here, it has not expired: a new leader extends all leases by an election timeout.
+   * Whether this member is the leader, and has applied both everything that was committed at least
+   * an election timeout ago and everything that its followers may have seen committed since. If a
+   * lease exists here, it has not expired, because a new leader extends all leases by an election
+   * timeout.
    */
   readonly isUpToDate: boolean;
   /**
    * Describes all members. Those that do not respond within an election timeout have no status. The
-   * leader checks their health for it, with an empty entry, unless a `recent` check is enough.
+   * leader runs a health check, which appends an empty entry, unless `check` is `recent` and it has
+   * a recent result.
    */
   describeMembers(check?: 'new' | 'recent'): Promise<readonly DescribedMember[]>;
   /**
-   * The result of a health check of the leader that is a few election timeouts old at most.
-   * Undefined if there is no leader, or it does not answer.
+   * The result of the leader's health check, at most a few election timeouts old. Undefined if
+   * there is no leader or the leader does not answer.
    */
   recentHealth(): Promise<ClusterHealth | undefined>;
-  /** What a repair of the cluster with the data of this member would do, or why it must not. */
+  /**
+   * Describes what repairing the cluster from this member's data would do, or why it is refused.
+   */
   planRepair(): Promise<RepairResponse>;
   /**
    * Like `planRepair`, but the other members then refuse to repair. Unless the result is a refusal,
@@ -87,7 +93,7 @@ export interface MemberApi {
   announceRepair(): Promise<RepairResponse>;
   /** Stops the member. Its server starts it again, as the only member of a new cluster. */
   stopForRepair(): void;
-  /** Where the time of a call went that has just ended. The times are clock readings (ms). */
+  /** Breaks down the duration of a call that has just ended. The times are clock readings (ms). */
   stagesOf(call: RequestProgress, begunAt: number, endedAt: number): RequestStages;
 
   /**
@@ -95,7 +101,8 @@ export interface MemberApi {
    * overloaded, it may call back before this method returns.
    *
    * @param request the encoded request, already checked. The member keeps it and does not copy it.
-   * @param decoded the request, if it is a deletion or a put with `ignore_value`, for its cost
+   * @param decoded the decoded request, used to estimate the cost of a deletion or of a put with
+   *   `ignore_value`
    */
   propose(
     kind: CommandKind,
@@ -164,8 +171,8 @@ export interface MemberApi {
   readonly voterCount: number;
   readonly membership: MembershipApi;
   /**
-   * This member of a self-managed cluster has started, and does not have the vote yet that it is
-   * due. Once false, it stays false.
+   * True while this member of a self-managed cluster has started and is waiting to be promoted to a
+   * voter. Once false, it stays false.
    */
   readonly isAwaitingVote: boolean;
   /** Calls `listener` whenever a restore into the running cluster has replaced the data. */
@@ -210,20 +217,24 @@ export interface RequestContext extends RequestProgress {
 /** Where the time of a request went, in ms. The parts add up to its duration. */
 export interface RequestStages {
   /**
-   * A write: until its entry is in this member's log. That includes the wait for a leader, and on a
-   * follower the way through the leader.
+   * For a write, the time until its entry is in this member's log. This includes waiting for a
+   * leader and, on a follower, the round trip through the leader.
    */
   readonly queueMs?: number;
-  /** A write: until its entry is on this member's disk. */
+  /** For a write, the time until its entry is on this member's disk. */
   readonly logWriteMs?: number;
   /**
-   * A write: from then on until this member knows that it is committed. A linearizable read: until
-   * a majority has confirmed the leader.
+   * For a write, the remaining time until this member knows that it is committed. For a
+   * linearizable read, the time until a majority has confirmed the leader.
    */
   readonly peersMs?: number;
-  /** Until the write is applied, or the entries that the read must see. */
+  /**
+   * The time until the write is applied, or until the entries that the read must see are applied.
+   */
   readonly applyMs?: number;
-  /** A read: waiting behind other reads and unsent responses, and reading the keys. */
+  /**
+   * For a read, the time spent waiting behind other reads and unsent responses, and reading keys.
+   */
   readonly readMs?: number;
 }
 
@@ -233,7 +244,9 @@ export interface RequestStages {
  */
 export type Done<T> = (error: Error | null, result?: T) => void;
 
-/** How a part of the member appends a command of its own. See `MemberApi.propose`. */
+/**
+ * The function that a part of the member calls to append its own commands. See `MemberApi.propose`.
+ */
 export type Propose = (
   kind: CommandKind,
   request: Uint8Array,
@@ -303,7 +316,7 @@ export interface WatchListener {
    *
    * @param revision for the response header: all matching events up to this revision have been
    *   reported
-   * @param isPartial more events of `revision` follow, unless the watch ends before
+   * @param isPartial more events of `revision` follow, unless the watch ends first
    * @returns false if the listener did not take the events because its reader is slow. The member
    *   then buffers nothing for this watch. After `Watch.resume` it reports the same events again,
    *   from history.
@@ -339,7 +352,7 @@ export interface Watch {
 
 // Leases
 
-/** Any 64 bits but 0, as a signed number. */
+/** A nonzero signed 64-bit integer. */
 export type LeaseId = bigint;
 
 export interface LeaseGranted {
@@ -371,7 +384,7 @@ export interface LeaseTimeToLive {
 export interface MembershipApi {
   /** This member receives the log but does not vote. */
   readonly isLearner: boolean;
-  /** False for a learner that was added by hand: as in etcd, it refuses most requests. */
+  /** False for a manually added learner, which refuses most requests, as in etcd. */
   readonly servesClients: boolean;
   /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean;
@@ -383,8 +396,8 @@ export interface MembershipApi {
   change(change: MemberChange, call?: RequestContext): Promise<readonly MemberRecord[]>;
   /**
    * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
-   * while a voter is down, and with the URLs of another member. Can be repeated. Rejects with
-   * MEMBER_NOT_FOUND if the id was removed, and otherwise as `change` does.
+   * even while a voter is down, or if another member has the same URLs. The call can be repeated.
+   * Rejects with MEMBER_NOT_FOUND if the id was removed, and otherwise as `change` does.
    */
   admit(replica: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]>;
 }
@@ -394,7 +407,7 @@ export interface MembershipApi {
 export interface MaintenanceApi {
   /** Null: no limit. */
   readonly quotaBytes: number | null;
-  /** Memory that the keys and leases need, and may need. */
+  /** The memory that the keys and leases use, and their limit. */
   readonly memory: { readonly usedBytes: number; readonly maxBytes: number };
   readonly disk: DiskSpaceStatus;
   /**
@@ -408,8 +421,8 @@ export interface MaintenanceApi {
   /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
   setAlarm(request: AlarmRequest, call?: RequestContext): Promise<KvResult>;
   /**
-   * Rejects with KV_NO_SPACE if the disk has too little free space for it. Callers during a
-   * defragmentation wait for the same one.
+   * Rejects with KV_NO_SPACE if the disk has too little free space for it. A call during a
+   * defragmentation waits for that defragmentation.
    */
   defragment(): Promise<void>;
 }
@@ -417,9 +430,9 @@ export interface MaintenanceApi {
 export interface DiskSpaceStatus {
   /** The last measurement; Infinity: not measured yet. */
   readonly freeBytes: number;
-  /** Less than the reserve is free, or was free and the disk has not recovered yet. */
+  /** Free space is below the reserve, or fell below it and has not recovered yet. */
   readonly isLow: boolean;
-  /** Whether the voters with enough space are no majority without this member. */
+  /** Whether this member is needed for a majority of voters that have enough disk space. */
   readonly isNeeded: boolean;
 }
 
@@ -427,20 +440,21 @@ export interface DiskSpaceStatus {
 
 export interface AuthApi {
   /**
-   * The current users and roles. Read it again in each turn of the event loop: a snapshot replaces
-   * it.
+   * The current users and roles. Read it again in each turn of the event loop, because a snapshot
+   * may replace it.
    */
   readonly view: AuthView;
   /**
-   * Whether this member leads, and has still to apply a change of users and roles that a follower
-   * may have answered. A linearizable read waits for it.
+   * Whether this member is the leader and has not yet applied a change of users and roles that a
+   * follower may already have acknowledged. A linearizable read waits for that change.
    */
   readonly isBehind: boolean;
   /** Checks the permissions of `caller`. Null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null;
   /**
-   * Returns the user of a simple token, and restarts the lifetime of the token. Null: this member
-   * does not know the token. Another one may have issued it: call again after a linearizable read.
+   * Returns the user of a simple token, and restarts the lifetime of the token. Returns null if
+   * this member does not know the token. Another member may have issued it, so call again after a
+   * linearizable read.
    */
   userOfToken(digest: string): string | null;
   /**

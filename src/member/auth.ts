@@ -36,7 +36,7 @@ export class MemberAuth implements AuthApi {
     return this.tokens.listen(listener);
   }
 
-  /** Hot path of every call, so it looks at each entry at most once. */
+  /** Every call runs this, so it examines each log entry at most once. */
   get isBehind(): boolean {
     const { consensus, lastApplied } = this.context;
     if (!consensus.isLeader) return false;
@@ -68,8 +68,8 @@ export function withRevision(auth: AuthView, caller: Credentials): Credentials {
 }
 
 /**
- * The most tokens that a member keeps. Beyond it, the user who has most loses the least recently
- * used one.
+ * The maximum number of tokens that a member keeps. At the limit, the user with the most tokens
+ * loses their least recently used token.
  */
 export const MAX_TOKENS = 100_000;
 

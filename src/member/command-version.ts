@@ -20,8 +20,9 @@ export function requireUpToDate(used: number, understood = COMMAND_VERSION): voi
 }
 
 /**
- * Like `requireUpToDate`, and also refuses a version that is too old. Data of 0.2.0 have version 1
- * until the member has received the data of its cluster, and all initial members have started.
+ * Like `requireUpToDate`, and also refuses a version that is too old. Data written by 0.2.0 have
+ * version 1 until the member has received the data of its cluster, and all initial members have
+ * started.
  *
  * @throws MemberError MEMBER_OUTDATED, MEMBER_CLUSTER_OUTDATED
  */
@@ -38,8 +39,8 @@ export function requireSupported(used: number, understood?: number): void {
 }
 
 /**
- * Whether the member last ran release 0.2.0. The version of the cluster does not tell, because a
- * new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
+ * Whether the member last ran release 0.2.0. The version of the cluster does not show this, because
+ * a new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
  */
 export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
   return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;

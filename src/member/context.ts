@@ -27,13 +27,16 @@ export type KvReader = Omit<
   | 'close'
 >;
 
-/** What the parts of a member only read. A part receives separately what it may change. */
+/**
+ * The state that the parts of a member only read. Anything that a part may change is passed to it
+ * separately.
+ */
 export interface MemberContext extends LocalContext {
   /** Term, leader and commit index. `isStopped` ends all loops. */
   readonly consensus: RaftStatus;
   /** A snapshot replaces the state machine, so call this again after an `await`. */
   readonly kv: () => KvReader;
-  /** The applied members. None while the key space is empty or damaged. */
+  /** The applied member list. It is empty while the key space is empty or damaged. */
   readonly members: () => readonly MemberRecord[];
   readonly lastApplied: () => number;
 }

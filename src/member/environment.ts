@@ -8,7 +8,7 @@ export interface Environment {
   readonly random: Random;
   readonly disk: Disk;
   readonly transport: Transport;
-  /** Without it the member cannot compare its incarnations and its data with those of its peers. */
+  /** Without it the member cannot compare its incarnations and its data with its peers. */
   readonly peerClient?: PeerClient;
   readonly logger: Logger;
   /**

@@ -19,7 +19,7 @@ export class MemberError extends RaftkvError {
   }
 }
 
-/** The data on disk differ from the peers. The member must not start. */
+/** The data on disk differ from the data of the peers. The member must not start. */
 export class InconsistentError extends RaftkvError {
   readonly code = 'MEMBER_INCONSISTENT';
 
@@ -70,7 +70,7 @@ export type MemberErrorCode =
    * stops.
    */
   | 'MEMBER_DISK_FULL'
-  /** A backup was read so slowly that it kept too much compacted history on disk. */
+  /** A backup was read so slowly that it forced too much compacted history to stay on disk. */
   | 'MEMBER_BACKUP_EXPIRED'
   /** The data directory is a copy, or an older state of it was restored. The member stops. */
   | 'MEMBER_DATA_COPIED'
@@ -81,7 +81,7 @@ export type MemberErrorCode =
   | 'MEMBER_OUTDATED'
   /** The cluster uses commands of a version that this build no longer has. */
   | 'MEMBER_CLUSTER_OUTDATED'
-  /** The cluster to join has another id than expected, or does not respond. */
+  /** The cluster to join has an unexpected id, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'
   /** `--force-new-cluster` was refused. The member does not start, and its data are unchanged. */
   | 'MEMBER_CANNOT_REPAIR'
@@ -96,7 +96,7 @@ export type MemberErrorCode =
   | 'MEMBER_NOT_ENOUGH_STARTED'
   | 'MEMBER_UNHEALTHY';
 
-/** Shared by all requests, because a stack trace costs more than serving a request. */
+/** Shared by all requests, because capturing a stack trace costs more than serving a request. */
 export const OVERLOADED = new MemberError(
   'MEMBER_TOO_MANY_REQUESTS',
   'the member cannot finish the request in time; send fewer requests',

@@ -139,7 +139,7 @@ const NO_DATA: KvStore = {
   async *scan() {},
 };
 
-/** Called before the log switches to a snapshot: afterwards there is no way back. */
+/** Called before the log switches to a snapshot, because the switch cannot be undone. */
 async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): Promise<void> {
   const { appliedIndex, appliedTerm } = await loadState(store);
   if (appliedIndex === index && appliedTerm === term) return;
@@ -162,16 +162,17 @@ export function isDamage(error: unknown): error is DamageError | DamagedStoreErr
  */
 export class KeySpace {
   /**
-   * Found or recorded before the start. Until a snapshot is installed, `kv` is empty and rejects
-   * reads, and `index` counts as applied.
+   * Damage that was found or recorded before the start. Until a snapshot is installed, `kv` is
+   * empty and rejects reads, and `index` counts as applied.
    */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
   /** Called when a read finds damage later. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
   readonly views = new OpenViews();
   /**
-   * Resolves when damage that a read has found is on record. The process must not end earlier: the
-   * next start may not find it, for example if it is in a filter of LevelDB. Null: none was found.
+   * Resolves when the damage that a read found has been recorded on disk, or is null if no damage
+   * was found. The process must not exit earlier, because the next start may miss the damage, for
+   * example if it is in a LevelDB filter.
    */
   damageRecorded: Promise<void> | null = null;
   #store: KvStoreOnDisk | null = null;
@@ -185,13 +186,15 @@ export class KeySpace {
   ) {}
 
   /**
-   * If damage is on record, takes a snapshot of the member's own database. That verifies every
-   * record, and builds the filters and indexes of LevelDB again. It comes before a snapshot from
-   * the leader, because one read error of a shared disk can leave all members waiting for that.
+   * If damage was recorded, takes a snapshot of the member's own database. That verifies every
+   * record, and builds the filters and indexes of LevelDB again. This is tried before requesting a
+   * snapshot from the leader, because one read error on a shared disk could leave all members
+   * waiting for such a snapshot.
    *
-   * @param isAlone nobody can send a snapshot. Otherwise a failure only leaves the damage on record
+   * @param isAlone no other member can send a snapshot. If false, a failure is not fatal and the
+   *   damage stays recorded
    * @param install switches the log to the next generation
-   * @throws DamageError when a record is damaged or missing. The database stays
+   * @throws DamageError when a record is damaged or missing. The database is kept
    */
   async rewriteIfDamaged(isAlone: boolean, install: () => Promise<void>): Promise<void> {
     const found = await this.#recordedDamage();
@@ -237,8 +240,8 @@ export class KeySpace {
   }
 
   /**
-   * Loads the state machine, or sets `damage`. Rejects if the log has lost entries: a snapshot does
-   * not bring them back.
+   * Loads the state machine, or sets `damage`. Rejects if the log has lost entries, because a
+   * snapshot does not bring them back.
    */
   async open({ marker, lastIndex }: RaftLog): Promise<void> {
     const { path } = this.disk;
@@ -321,7 +324,7 @@ export class KeySpace {
     return this.#load().catch(this.#rethrow);
   }
 
-  /** Like `loadSnapshot`, after a flush that has made a restore due. */
+  /** Like `loadSnapshot`, but called after a flush that has left a restore ready to complete. */
   async reopen(): Promise<KvStateMachine> {
     await this.close();
     return this.#load().catch(this.#rethrow);
@@ -350,7 +353,7 @@ export class KeySpace {
     await this.damageRecorded;
   }
 
-  /** That of the last generation, and of the next one. */
+  /** The database name that the previous generation and the next generation share. */
   get #otherDatabase(): string {
     return kvDatabase(this.generation + 1);
   }
@@ -382,8 +385,8 @@ export class KeySpace {
   }
 
   /**
-   * @param expired makes the error for the reader of a view that has kept too much
-   * @param replaced makes the error after the database was closed
+   * @param expired creates the error for a reader whose view has retained too much old data
+   * @param replaced creates the error for a read after the database was closed
    */
   #stream(
     view: KvView,
@@ -399,13 +402,13 @@ export class KeySpace {
       await view.close();
     });
     this.views.add(open);
-    // A snapshot or a restore closes the database with its views. That is no fault of the disk.
+    // A snapshot or a restore closes the database with its views. That is not a disk failure.
     const onError = (thrown: unknown) => this.#rethrow(store === this.#store ? thrown : replaced());
     const nextChunk = async (): Promise<Buffer | null> => {
       if (open.expiry !== null) throw expired(open.expiry);
       open.onRead();
       const { value } = await chunks.next().catch(onError);
-      // A peer may need long to install the last chunk.
+      // Close the view now, because a peer may take a long time to install the last chunk.
       if (value === undefined) await open.close();
       return value ?? null;
     };

@@ -53,7 +53,10 @@ import type { MemberMeters } from './status/meters.js';
 import { wire, type Wiring } from './wiring.js';
 
 export interface MemberPorts extends Environment {
-  /** Called while keys are loaded, with their memory so far. Throws before the heap is full. */
+  /**
+   * Called while keys are loaded, with the memory that they use so far. Throws before the heap is
+   * full.
+   */
   readonly requireMemory?: (bytes: number) => void;
   /**
    * Called after the data were loaded, before the member participates in the cluster. If it
@@ -112,9 +115,7 @@ export class Member implements MemberApi {
     this.peerHandler = parts.peerHandler;
   }
 
-  /**
-   * The only way to the parts from outside, for tests and the simulator. No other code may call it.
-   */
+  /** Gives tests and the simulator access to the parts. No other code may call it. */
   static inspect(member: Member): Wiring {
     return member.#parts;
   }
@@ -208,7 +209,7 @@ export class Member implements MemberApi {
     return this.#keySpace.kv.timeline.restores[0] ?? this.identity.timeline.id;
   }
 
-  /** The timelines that this one was made from or has replaced, its parent first. */
+  /** The timelines that this one was created from or has replaced, starting with its parent. */
   get pastTimelines(): bigint[] {
     return timelineChain(this.#keySpace.kv.timeline, this.clusterId).slice(1);
   }
@@ -253,7 +254,10 @@ export class Member implements MemberApi {
     return this.#parts.reporter.describeMembers(check);
   }
 
-  /** Shows in the status and the metrics that another cluster answers at `url`. Empty: none. */
+  /**
+   * Reports a split brain in the status and the metrics: another cluster answers at `url`. An empty
+   * string clears the report.
+   */
   reportSecondCluster(url: string): void {
     this.#parts.reporter.secondClusterUrl = url;
   }
@@ -413,10 +417,10 @@ export class Member implements MemberApi {
   }
 
   /**
-   * Call this before `stop`. Gives the leadership away, and in a self-managed cluster also the
-   * vote. The member serves meanwhile and afterwards. With `leavesOnStop`, the leader removes it
-   * when it has stopped. Never rejects, and gives up after MAX_HAND_OVER_MS. Later calls
-   * wait for the first.
+   * Call this before `stop`. Transfers the leadership and, in a self-managed cluster, also gives up
+   * the vote. The member keeps serving during and after the hand-over. With `leavesOnStop`, the
+   * leader removes it when it has stopped. Never rejects, and gives up after MAX_HAND_OVER_MS.
+   * Later calls wait for the first.
    *
    * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
    *   member still gives up its vote, but the leader keeps it as a learner
@@ -425,7 +429,7 @@ export class Member implements MemberApi {
     return (this.#handedOver ??= this.#parts.selfManagement.handOver(staysMember));
   }
 
-  /** Whether `handOver` has ended with the certainty that the cluster does not need this member. */
+  /** Whether `handOver` has ended and confirmed that the cluster does not need this member. */
   get hasLeft(): boolean {
     return this.#parts.selfManagement.hasLeft;
   }
@@ -435,7 +439,7 @@ export class Member implements MemberApi {
     return this.#parts.corruption.checkBeforeStart();
   }
 
-  // Ends
+  // Stopping
 
   /** Stops permanently, for example because the member was removed from the cluster. */
   leave(reason: RaftkvError): void {
@@ -451,7 +455,8 @@ export class Member implements MemberApi {
     this.#parts.releaseClients();
     const report = () => this.#ports.onFailure(error);
     const { damageRecorded } = this.#keySpace;
-    // A daemon exits in onFailure. A damaged disk may also hang.
+    // A daemon exits in onFailure, so wait until the damage is recorded. The wait is limited,
+    // because a damaged disk may hang.
     if (damageRecorded) {
       void Promise.race([
         damageRecorded,
@@ -463,8 +468,8 @@ export class Member implements MemberApi {
   }
 
   /**
-   * Stops, fails pending requests, and closes the disk, even if it rejects. All acknowledged writes
-   * are durable. Idempotent.
+   * Stops the member, fails pending requests, and closes the disk. The disk is closed even if the
+   * promise rejects. All acknowledged writes are durable. Idempotent.
    */
   stop(): Promise<void> {
     return (this.#stopping ??= this.#stop());

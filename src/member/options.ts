@@ -41,7 +41,10 @@ export interface Tuning {
 
 /** Options of a member of a self-managed cluster. */
 export interface SelfManagementOptions {
-  /** The number of voters of a new cluster. Later it counts only if all members have it. */
+  /**
+   * The number of voters of a new cluster. Later it takes effect only if all members have the same
+   * value.
+   */
   readonly voters: number;
   /** The data directory does not outlast the process, so the member leaves when it stops. */
   readonly leavesOnStop: boolean;
@@ -68,7 +71,7 @@ export interface MemberOptions {
   readonly joinedMembers?: readonly MemberRecord[];
   /**
    * The revision at which a new cluster begins, below 2^52. Earlier ones count as compacted. Only
-   * the first start uses it, and all of `initialMembers` must have the same. Default: 1.
+   * the first start uses it, and all of `initialMembers` must use the same value. Default: 1.
    */
   readonly firstRevision?: number;
   readonly raft: RaftOptions;
@@ -90,9 +93,9 @@ export interface MemberOptions {
   readonly maxMemoryBytes?: number;
   /** Rejects membership changes that could cost the cluster its majority. Default: true. */
   readonly strictReconfigCheck?: boolean;
-  /** Maximum number of learners that are added by hand. Default: DEFAULT_MAX_LEARNERS. */
+  /** Maximum number of learners that are added manually. Default: DEFAULT_MAX_LEARNERS. */
   readonly maxLearners?: number;
-  /** Default: the members change only by hand. */
+  /** By default, membership changes are only made manually. */
   readonly selfManagement?: SelfManagementOptions;
   /**
    * Free disk space for the log, for elections, and for requests that delete data (disk-space.ts).
@@ -108,16 +111,16 @@ export interface MemberOptions {
   readonly tuning?: Tuning;
 }
 
-/** The size limit is that of etcd: 1.5 MiB. */
+/** The size limit is 1.5 MiB, as in etcd. */
 export const defaultMemberOptions = { raft: defaultRaftOptions, maxRequestBytes: 1_572_864 };
 
-/** As in etcd, like the defaults below. */
+/** This default and the following ones are the same as in etcd. */
 export const DEFAULT_MAX_LEARNERS = 1;
 
 export const DEFAULT_SLOW_APPLY_MS = 100;
 
 export const DEFAULT_TOKEN_TTL_MS = 300_000;
-/** What a request may take besides the time for an election, as in etcd. */
+/** The time that a request may take in addition to the time for an election, as in etcd. */
 const BASE_REQUEST_TIMEOUT_MS = 5000;
 
 /** Timeout of a request: 5 s and two election timeouts, as in etcd. */

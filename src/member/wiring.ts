@@ -58,10 +58,10 @@ export type Wiring = ReturnType<typeof wire>;
 
 /**
  * Creates the parts of a member, and gives each what it uses. This is the only place that knows all
- * of them, so it is one list, to be read from the top.
+ * of them, so it is written as one list to be read from top to bottom.
  *
- * A part receives the parts above it directly, and those below it as functions. None of these is
- * called before this function has returned.
+ * A part receives the parts above it directly, and those below it as functions. None of those
+ * functions is called before this function has returned.
  */
 export function wire(
   local: LocalContext,
@@ -197,7 +197,7 @@ export function wire(
 
   /** @param command the applied change of members; null after a snapshot was installed */
   function onMembers(command: Command | null): void {
-    // They are closed while the key space is damaged.
+    // The watches are closed while the key space is damaged.
     if (command === null && !node.status.isStopped) watches.reopen();
     if (command === null) lessor.onReplaced();
     identity.saveTimeline();
@@ -278,7 +278,7 @@ export function wire(
         noSpaceAlarm.step();
         await keySpace.views.limit(clock.now(), diskSpace.isLow);
       }),
-      // A task of its own, because the steps above must not wait for it.
+      // This is a separate task, because the steps above must not wait for it.
       runMaintenance(context, applier, async () => {
         if (await reclaimer.reclaim()) await usage.measure();
       }),
@@ -297,7 +297,7 @@ export function wire(
     watches.close();
   }
 
-  // What Member uses. Tests reach the same through `Member.inspect`.
+  // The parts that Member uses. Tests reach them through `Member.inspect`.
   return {
     context,
     environment,

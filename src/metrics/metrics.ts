@@ -93,11 +93,12 @@ function withoutLagTimer(text: string): string {
   );
 }
 
-/** The metrics without those of the process. */
+/** The member's metrics, without the process metrics. */
 export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
   const [status, meters] = [member.status(), member.meters()];
-  // The next request shows the result. Requests that waited for it would all resume in one turn.
+  // Do not wait for the health check, because all waiting requests would resume in one turn. The
+  // next request shows its result.
   if (status.role === 'leader') void member.recentHealth();
   const out = new MetricsText();
   addVersions(out, status);
@@ -487,8 +488,8 @@ function addCalls(out: MetricsText, calls: CallMeters): void {
     'Messages sent.',
     each((meter) => meter.sent),
   );
-  // Includes codes that have not occurred, as etcd does: rate() misses the first calls of a new
-  // series.
+  // Includes codes that have not occurred, as etcd does, because rate() misses the first calls of a
+  // new series.
   const handled = all.flatMap(([labels, meter]) =>
     CODE_NAMES.map((name, code): Series<number> => [
       { grpc_code: name, ...labels },

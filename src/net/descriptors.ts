@@ -2,14 +2,20 @@ import { spawnSync } from 'node:child_process';
 import { readFileSync } from 'node:fs';
 import { IS_WINDOWS } from '../lib/files.js';
 
-/** With fewer, the reserve would be too small for the databases. */
+/**
+ * The minimum number of file descriptors. With fewer, the reserve would be too small for the
+ * databases.
+ */
 export const MIN_DESCRIPTORS = 256;
-/** File descriptors that clients cannot use. Half of them if the process has few. */
+/**
+ * The number of file descriptors that clients cannot use. If the process has few, half of them are
+ * reserved instead.
+ */
 const MAX_RESERVED = 512;
 /** Connections to the peer port and to the metrics port, which are part of the reserve. */
 const MAX_PEER_CONNECTIONS = 100;
 const MAX_METRICS_CONNECTIONS = 100;
-/** Peer and metrics connections may each use this part of all file descriptors. */
+/** Peer and metrics connections may each use this fraction of all file descriptors. */
 const SMALL_PART = 1 / 16;
 
 /** How many connections each kind of port may have. */
@@ -21,8 +27,8 @@ export interface ConnectionLimits {
 
 /**
  * Divides the file descriptors of the process. At least a quarter remains for databases, logs and
- * outgoing connections, up to 312. A database that cannot open a file stops the member, and nobody
- * who can connect to a port must be able to cause that.
+ * outgoing connections, up to 312. A database that cannot open a file stops the member, so a client
+ * that can connect to a port must not be able to cause that.
  */
 export function connectionLimitsOfProcess(descriptors = descriptorLimit()): ConnectionLimits {
   const part = Math.floor(descriptors * SMALL_PART);
@@ -33,11 +39,11 @@ export function connectionLimitsOfProcess(descriptors = descriptorLimit()): Conn
   };
 }
 
-/** A child has the limit of its parent. On macOS, that of the kernel may be lower. */
+/** A child process inherits its parent's limit. On macOS, the kernel's limit may be lower. */
 const PRINT_LIMITS = 'ulimit -n; /usr/sbin/sysctl -n kern.maxfilesperproc';
 let limit: number | undefined;
 
-/** File descriptor limit of this process. Infinity if the system has none, as Windows. */
+/** File descriptor limit of this process. Infinity if the system has none, as on Windows. */
 export function descriptorLimit(): number {
   return (limit ??= IS_WINDOWS ? Infinity : Math.min(...readLimits().map(Number)));
 }

@@ -3,7 +3,7 @@ import { CLOSED_AT_ONCE, START_BYTES } from './protocols.js';
 
 /* Reads and writes the few bytes with which a connection between members begins. */
 
-/** Time for all messages. */
+/** The time limit for the whole handshake. */
 const HANDSHAKE_MS = 10_000;
 
 /** The connection ended before a message was complete. */
@@ -12,7 +12,8 @@ export class DisconnectedError extends Error {}
 /** Closes the connection when the handshake fails or takes too long. */
 export async function withinTime<T>(socket: Socket, handshake: () => Promise<T>): Promise<T> {
   const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
-  // `read` reports it. Stays, so that an error always has a listener.
+  // `read` reports the error. This listener is never removed, so that an error always has a
+  // listener.
   socket.on('error', () => undefined);
   try {
     return await handshake();

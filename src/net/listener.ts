@@ -97,8 +97,8 @@ export async function assertCanListen(url: string, signal?: AbortSignal): Promis
 }
 
 /**
- * The address to bind. If a name has addresses of both families, as localhost often has, it is that
- * of IPv4, because clients try 127.0.0.1.
+ * The address to bind. If a name has addresses of both families, as localhost often has, this is
+ * the IPv4 address, because clients try 127.0.0.1.
  *
  * Undefined for `0.0.0.0` and `::`, which mean both families, as in etcd. Without an address,
  * Node.js listens on both, or on IPv4 if the machine has no IPv6.

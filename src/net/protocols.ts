@@ -1,4 +1,4 @@
-/** `protocolOf` needs this many bytes at most, and none of a peer's messages is shorter. */
+/** `protocolOf` needs this many bytes at most, and no message from a peer is shorter. */
 export const START_BYTES = 8;
 
 /** TLS records: an alert, or a handshake (RFC 8446, 5.1). */
@@ -8,7 +8,7 @@ const HTTP1 = /^(HTTP\/1\.|(GET|HEAD|POST|PUT|DELETE|OPTIONS) [/*h])/;
 /** A SETTINGS frame of less than 256 bytes, with which an HTTP/2 server begins. */
 const HTTP2_SETTINGS = /^0000..0400000000/;
 
-/** Recognizes the first bytes of a connection, to explain why its other end is no member. */
+/** Recognizes the first bytes of a connection, to explain why the other end is not a member. */
 export function protocolOf(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | null {
   const [type = 0, major, minor = Infinity, lengthHigh = Infinity] = start;
   const isRecord = TLS_RECORDS.includes(type) && major === TLS_MAJOR_VERSION;
@@ -22,7 +22,7 @@ export const ANSWERS_IN_HTTP1 =
   'the peer answers in HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another ' +
   'program; a proxy between members must forward TCP';
 
-/** A port with TLS closes a connection without it, and so does a member that rejects a caller. */
+/** A TLS port closes a plaintext connection at once, and so does a member that rejects a caller. */
 export const CLOSED_AT_ONCE =
   'the peer closed the connection without an answer; see its log: ' +
   'it may expect TLS (https://), another certificate, or a secret';

@@ -3,18 +3,18 @@ import type { RaftOptions } from './options.js';
 import type { Raft } from './raft.js';
 
 /*
- * The log on disk is read only at a start, so it keeps few applied entries, and is compacted often.
- * The log in memory keeps more of them while a member lacks them.
+ * The log on disk is read only at startup, so it keeps few applied entries and is compacted often.
+ * The log in memory keeps more applied entries while another member still needs them.
  */
 
 /**
- * The log on disk is compacted at the latest when its applied entries have this part of
+ * The log on disk is compacted at the latest when its applied entries exceed this fraction of
  * maxLogBytes.
  */
 const DISK_PART = 1 / 4;
 /**
- * What it keeps then, in entries and as a part of maxLogBytes. After a restart of all members, that
- * is enough for those that were a little behind.
+ * How much the log on disk keeps after a compaction, in entries and as a fraction of maxLogBytes.
+ * After a restart of all members, this is enough to catch up the members that lagged slightly.
  */
 const ENTRIES_KEPT_ON_DISK = 100;
 const PART_KEPT_ON_DISK = 1 / 64;
@@ -38,7 +38,7 @@ function entriesKeptOnDisk({ snapshotCatchupEntries }: RaftOptions): number {
   return Math.min(ENTRIES_KEPT_ON_DISK, snapshotCatchupEntries);
 }
 
-/** Not if peers need almost all of the log. */
+/** A compaction in memory is not due if peers still need almost all of the log. */
 function isDueInMemory(raft: Raft): boolean {
   const { log, options } = raft;
   const gathered = raft.lastApplied - log.marker.index - options.snapshotCatchupEntries;
@@ -50,12 +50,12 @@ function isDueInMemory(raft: Raft): boolean {
   );
 }
 
-/** The state machine first makes the entries durable that the log is about to delete. */
+/** Makes the state machine persist the applied entries, and then deletes them from the log. */
 async function compact(raft: Raft): Promise<void> {
   const persisted = await raft.ports.stateMachine.persist();
   if (raft.stopped) return;
-  // A snapshot that is being installed restarts the log, and the state machine may be at the new
-  // position already.
+  // Installing a snapshot resets the log, and the state machine may already be at the snapshot's
+  // position.
   if (!raft.pendingInstall) await cutLog(raft, persisted.index);
   raft.isCompacting = false;
 }
@@ -74,7 +74,7 @@ async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   raft.ports.logger.debug({ index, term: marker.term }, 'compacted log');
 }
 
-/** The last entry that the disk need not keep. At least the marker's index. */
+/** The last entry that may be deleted from disk. It is never below the marker's index. */
 function diskTarget({ log, lastApplied, options }: Raft, persistedIndex: LogIndex): LogIndex {
   const known = Math.min(persistedIndex, lastApplied);
   const target = Math.max(
@@ -86,17 +86,17 @@ function diskTarget({ log, lastApplied, options }: Raft, persistedIndex: LogInde
 
 /**
  * The log keeps entries that a peer still needs, up to these multiples of maxLogBytes and
- * snapshotCount. Then the peer gets a snapshot.
+ * snapshotCount. A peer that lags further is sent a snapshot.
  */
 const MAX_BYTES_FOR_PEERS = 8;
 const MAX_ENTRIES_FOR_PEERS = 50;
 
-/** The last entry that may be deleted. At least the marker's index. */
+/** The last entry that may be deleted from memory. It is never below the marker's index. */
 function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   const { log, options } = raft;
   // While the state machine writes a membership change it is ahead of lastApplied.
   const known = Math.min(persistedIndex, raft.lastApplied);
-  // For peers that are down for a moment, and for those of the next leader.
+  // Keep some entries for peers that are briefly down, and in case this member becomes the leader.
   let target = Math.max(
     known - options.snapshotCatchupEntries,
     log.indexBeforeLast(options.maxLogBytes / 2),

@@ -14,12 +14,15 @@ export function voterSets({ voters, outgoingVoters }: Configuration): (readonly 
   return outgoingVoters ? [voters, outgoingVoters] : [voters];
 }
 
-/** Whether `id` counts for a majority. */
+/** Whether `id` counts towards a majority. */
 export function hasVote({ voters, outgoingVoters }: Configuration, id: MemberId): boolean {
   return voters.includes(id) || outgoingVoters?.includes(id) === true;
 }
 
-/** Whether `claim` holds for a majority of each set of voters. Hot: it allocates nothing. */
+/**
+ * Whether `claim` holds for a majority of each set of voters. This is a hot path, so it does not
+ * allocate.
+ */
 export function hasQuorum(
   { voters, outgoingVoters }: Configuration,
   claim: (voter: MemberId) => boolean,
@@ -58,8 +61,8 @@ function majorityReached(
 }
 
 /**
- * Whether `to` may follow `from` in a log: it changes one voter, or begins or ends a joint change.
- * Each quorum of one then has a member in common with each quorum of the other (§6, thesis 4.1).
+ * Whether `to` may follow `from` in a log: it changes at most one voter, or begins or ends a joint
+ * change. Every quorum of `from` then overlaps every quorum of `to` (§6, thesis 4.1).
  */
 export function mayFollow(from: Configuration, to: Configuration): boolean {
   if (!isWellFormed(to)) return false;
@@ -74,11 +77,12 @@ function distance(a: readonly MemberId[], b: readonly MemberId[]): number {
 }
 
 /*
- * The rule of the lone voter. In a cluster with one voter, the entry that adds a second voter is
- * committed by the first one alone, as soon as it is on its disk. By the thesis the entry would
- * need both voters, but the second one can only be started after it was added. This is safe: no
- * other member can have been leader before, and none can become leader afterwards without the vote
- * of the first, which it gives only to candidates that have the entry. README.md says more.
+ * The lone voter rule. In a cluster with one voter, that voter commits the entry that adds a second
+ * voter by itself, as soon as the entry is on its disk. According to the thesis the entry would
+ * need both voters, but the second voter can only be started after it was added. The rule is safe
+ * because no other member can have been leader before. Afterwards, no other member can become
+ * leader without the vote of the first voter, which votes only for candidates that have the entry.
+ * See README.md for details.
  */
 
 interface Voter {
@@ -90,8 +94,8 @@ interface Voter {
 }
 
 /**
- * Whether this leader is a lone voter that adds a second one, and the entry is not committed yet:
- * its own disk is the majority.
+ * Whether this leader is a lone voter with an uncommitted entry that adds a second voter. In that
+ * case its own disk counts as the majority.
  */
 export function commitsAlone({ id, log, role, commitIndex, currentTerm }: Voter): boolean {
   const change = log.configurationIndex;
@@ -103,13 +107,19 @@ export function commitsAlone({ id, log, role, commitIndex, currentTerm }: Voter)
   );
 }
 
-/** The index through which a starting member knows its log to be committed by the rule above. */
+/**
+ * The index through which a starting member knows that its log is committed, according to the lone
+ * voter rule.
+ */
 export function committedAlone(log: RaftLog, id: MemberId): LogIndex {
   const changes = log.changesAfter(log.marker.index);
   return changes.findLast(({ index }) => wasAlone(log, index, id))?.index ?? log.marker.index;
 }
 
-/** Whether `id` was the only voter before the entry at `index`, which is not of a joint change. */
+/**
+ * Whether `id` was the only voter before the entry at `index`. False if that entry is part of a
+ * joint change.
+ */
 function wasAlone(log: RaftLog, index: LogIndex, id: MemberId): boolean {
   const { voters, outgoingVoters } = log.configurationAt(index - 1);
   if (outgoingVoters || log.configurationAt(index).outgoingVoters) return false;

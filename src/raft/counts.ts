@@ -10,7 +10,7 @@ export interface LeaderChange {
 
 const MAX_LEADER_CHANGES = 10;
 
-/** Counters since the start, for metrics. */
+/** Counters for metrics. They start at zero when the member starts. */
 export class RaftCounts {
   /** Number of leader changes that this member has seen. */
   leaderChanges = 0;

@@ -11,13 +11,16 @@ import type {
 import type { Raft } from './raft.js';
 
 /*
- * Raft assumes that a disk never forgets. If a majority of the voters returns to disk snapshots,
- * it commits other entries at indexes that were committed before, and may even use the same terms
- * again. The log of a member that has kept its data has then diverged from theirs. These checks,
- * an addition to Figure 2, keep such members apart. README.md has the argument.
+ * Raft assumes that a disk never loses data. If a majority of the voters is rolled back to disk
+ * snapshots, it commits different entries at indexes that were already committed, and may even
+ * reuse terms. The log of a member that kept its data has then diverged from their logs. These
+ * checks, an addition to Figure 2, keep such members apart. README.md explains why they work.
  */
 
-/** A member that rejects a leader stops after this many election timeouts without another one. */
+/**
+ * A member that rejects a leader stops if it finds no other leader within this many election
+ * timeouts.
+ */
 const DIVERGED_TIMEOUTS = 5;
 
 /**
@@ -27,7 +30,8 @@ const DIVERGED_TIMEOUTS = 5;
  * @returns the first index at which the logs are known to have diverged, or null
  */
 export function findDivergence({ log, commitIndex }: Raft, other: LogSummary): LogIndex | null {
-  // This holds even if the histories do not overlap, because terms never fall along a log.
+  // This check works even if the histories do not overlap, because terms never decrease along a
+  // log.
   const latest = other.termHistory.at(-1);
   if (latest && latest.index <= commitIndex && latest.term > log.termAt(commitIndex)!) {
     return latest.index;
@@ -51,8 +55,9 @@ function cannotReplace(ours: EntryId, theirs: EntryId, isCommitted: boolean): bo
 }
 
 /**
- * Like findDivergence, for the entries that a message names. This also finds a leader whose machine
- * was restored with its memory, and which therefore continues in the same term.
+ * Like findDivergence, but compares the entries that a message refers to. This also detects a
+ * leader whose machine was restored together with its memory, and which therefore continues in the
+ * same term.
  */
 export function findDivergentEntry(raft: Raft, args: AppendEntriesArgs): LogIndex | null {
   const { prevLogIndex: index, prevLogTerm: term, prevLogChecksum: checksum } = args;
@@ -74,7 +79,8 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
 
 /**
  * On a leader: whether a follower has committed an entry that this leader lacks, or an entry of
- * this term that it has not allowed to commit. The leader has then forgotten what it has sent.
+ * this term that the leader has not allowed it to commit. Either means that the leader has lost
+ * state since it sent those entries.
  */
 export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {
   if (followerCommit <= leader.readIndex) return false;
@@ -83,10 +89,10 @@ export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): bool
 }
 
 /**
- * Whether this member must ignore the leader of `term`, which is not below currentTerm. The answer
- * is remembered, because later messages of the same leader need not show the divergence.
+ * Whether this member must ignore the leader of `term`, which is not below currentTerm. The result
+ * is remembered, because later messages from the same leader may not reveal the divergence.
  *
- * @param divergedAt what this message shows
+ * @param divergedAt the index at which this message shows a divergence, or null
  * @throws DivergedError, see onDivergedCluster
  */
 export function rejectsLeader(

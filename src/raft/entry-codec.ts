@@ -4,8 +4,8 @@ import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * One encoding of an entry, made once when it is proposed and then shared by the log on disk and by
- * AppendEntries:
+ * The record format. An entry is encoded once, when it is proposed. The log on disk and
+ * AppendEntries share that record:
  *
  *   offset  size  field
  *        0     4  payload length in bytes, big-endian
@@ -13,22 +13,25 @@ import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messag
  *        8     1  kind: 0 is a command or a no-op, 1 a configuration, 2 a joint configuration
  *        9     7  index, big-endian
  *       16     8  term, big-endian
- *       24     n  payload; before it, in a configuration: the numbers of voters, of learners and,
- *                 if it is joint, of outgoing voters (2 each), and then their ids (8 each)
+ *       24     n  payload. In a configuration it is preceded by the numbers of voters, learners
+ *                 and, if joint, outgoing voters (2 bytes each), and their ids (8 bytes each)
  */
 
 /** Bytes of a record before its payload. */
 export const RECORD_HEADER_BYTES = 24;
 
 /**
- * Offset of the kind: what stands there in all records but those of changes is the first byte of
- * the index, which is 0.
+ * Offset of the kind byte. In records other than configuration changes, this byte is simply the
+ * high byte of an 8-byte index, which is always 0.
  */
 const KIND_OFFSET = 8;
 const CHANGE = 1;
 const JOINT_CHANGE = 2;
 
-/** Keeps no views: each takes 100 bytes, and the garbage collector would move thousands of them. */
+/**
+ * Does not cache Buffer views, because each takes 100 bytes and the garbage collector would have to
+ * move thousands of them.
+ */
 class EncodedEntry implements LogEntry {
   readonly checksum: number;
   readonly sizeBytes: number;
@@ -88,10 +91,13 @@ export function makeEntry(
 const NO_BYTES = Buffer.alloc(0);
 const pool = new BufferPool();
 
-/** A view may keep this many times its own size in memory. */
+/** A view may retain a buffer of at most this many times its own size. */
 const MAX_VIEW_OVERHEAD = 1.25;
 
-/** `records`, or a copy if they would keep much other memory for as long as the log has them. */
+/**
+ * Returns `records`, or a copy if `records` is a view that would retain a much larger buffer for as
+ * long as the entries stay in the log.
+ */
 export function detachedRecords(records: Buffer): Buffer {
   if (records.length === 0 || records.buffer.byteLength <= MAX_VIEW_OVERHEAD * records.length) {
     return records;
@@ -111,7 +117,7 @@ function encodeConfiguration({ voters, learners, outgoingVoters }: Configuration
   return bytes;
 }
 
-/** Views of the records, in order. Those that follow each other in memory share one. */
+/** Returns views of the records, in order. Records that are adjacent in memory share one view. */
 export function recordViews(entries: readonly LogEntry[]): Buffer[] {
   const views: Buffer[] = [];
   for (let next = 0; next < entries.length;) {
@@ -126,16 +132,16 @@ export function recordViews(entries: readonly LogEntry[]): Buffer[] {
   return views;
 }
 
-/** The records of consecutive entries, one after the other. May share their memory. */
+/** Concatenates the records of consecutive entries. The result may share memory with them. */
 export function encodeRecords(entries: readonly LogEntry[]): Buffer {
   const views = recordViews(entries);
   return views.length === 1 ? views[0]! : Buffer.concat(views);
 }
 
 /**
- * Reads records back. The entries are views into `bytes`, which must not be written to any more.
- * @throws CorruptRecordError when a checksum, a length or the order of the indexes is wrong; it
- *   names the position.
+ * Decodes records. The entries are views into `bytes`, which must not be modified afterwards.
+ * @throws CorruptRecordError when a checksum, a length or the order of the indexes is wrong. The
+ *   message includes the position.
  */
 export function decodeRecords(bytes: Buffer): LogEntry[] {
   const entries: LogEntry[] = [];
@@ -214,7 +220,7 @@ function writeUInt53BE(target: Buffer, value: number, offset: number): void {
   target.writeUInt32BE(value % TWO_TO_32, offset + 4);
 }
 
-/** @param mark what was added to the upper half */
+/** @param mark the kind's contribution to the upper 32 bits, which is subtracted */
 function readUInt53BE(source: Buffer, offset: number, mark = 0): number {
   const value = (source.readUInt32BE(offset) - mark) * TWO_TO_32 + source.readUInt32BE(offset + 4);
   if (!Number.isSafeInteger(value)) {

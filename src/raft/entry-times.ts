@@ -3,7 +3,7 @@ import type { LogIndex } from './messages.js';
 /** How many changes of an index are kept. */
 const STEPS = 4096;
 
-/** When an index of the log has reached its latest values. */
+/** Records when a log index, such as the commit index, reached each of its recent values. */
 class IndexHistory {
   readonly #indexes = new Float64Array(STEPS);
   readonly #times = new Float64Array(STEPS);
@@ -16,7 +16,10 @@ class IndexHistory {
     this.#times[place] = now;
   }
 
-  /** When `index` was reached, or the oldest time that is remembered. Infinity: not yet. */
+  /**
+   * Returns when `index` was reached, or the oldest recorded time if that was earlier. Returns
+   * Infinity if `index` has not been reached yet.
+   */
   timeOf(index: LogIndex): number {
     let time = Infinity;
     for (let step = this.#count - 1; step >= Math.max(0, this.#count - STEPS); step--) {
@@ -28,8 +31,8 @@ class IndexHistory {
 }
 
 /**
- * When entries have passed the stages of consensus on this member. It explains slow requests, and
- * costs one record for each batch of entries.
+ * Records when entries passed each stage of consensus on this member. The times help to explain
+ * slow requests, and cost one record for each batch of entries.
  */
 export class EntryTimes {
   readonly saving = new IndexHistory();
@@ -37,5 +40,5 @@ export class EntryTimes {
   readonly committed = new IndexHistory();
 }
 
-/** What code outside this folder may know of them. */
+/** The read-only view of EntryTimes for code outside this folder. */
 export type EntryTimesView = { readonly [Stage in keyof EntryTimes]: Pick<IndexHistory, 'timeOf'> };

@@ -7,8 +7,8 @@ export class CorruptRecordError extends RaftkvError {
 }
 
 /**
- * A write or sync has failed. The member must stop. Retrying is not safe: a later sync can succeed
- * although data are lost.
+ * A write or sync has failed, and the member must stop. Retrying is not safe, because a later sync
+ * can succeed even though data was lost.
  */
 export class StorageError extends RaftkvError {
   readonly code = 'RAFT_STORAGE';
@@ -63,7 +63,7 @@ export class InvariantError extends RaftkvError {
 
 /**
  * The other members have a leader whose log lacks entries that this member knows to be committed.
- * The member stops, and its data are unchanged.
+ * The member stops without changing its data.
  */
 export class DivergedError extends RaftkvError {
   readonly code = 'RAFT_DIVERGED';

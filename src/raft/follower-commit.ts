@@ -4,12 +4,13 @@ import type { RaftLog } from './log.js';
 import type { LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * The follower commit, an addition to Figure 2. If the leader and one follower are a majority, the
- * leader announces how far its own disk has the log. That follower then commits what it has stored,
- * a round trip before the leader could tell it. README.md has the argument.
+ * The follower commit, an addition to Figure 2. If the leader and one follower form a majority, the
+ * leader announces the last index that is on its own disk. That follower then commits what both
+ * have stored, one round trip before the leader could report the commit. README.md explains why
+ * this is safe.
  */
 
-/** What these rules read of class `Raft`. */
+/** The fields of class `Raft` that these rules read. */
 interface State {
   readonly id: MemberId;
   readonly currentTerm: Term;
@@ -24,18 +25,25 @@ export function isMajorityWith({ id, log }: State, peer: MemberId): boolean {
   return hasQuorum(log.configuration, (voter) => voter === id || voter === peer);
 }
 
-/** On the leader: the index through which `peer` may commit what it has stored. 0: it may not. */
+/**
+ * On the leader: the index through which `peer` may commit the entries that it has stored. Returns
+ * 0 if the peer may not commit by itself.
+ */
 export function announceableIndex(leader: State, peer: MemberId, progress: Progress): LogIndex {
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
-  // Reads wait for what was announced. So it is announced only to a peer that gains by it.
+  // Reads must wait for the announced index, so the leader announces it only to a peer that
+  // benefits from it.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
-  // Only entries that were sent to the peer, so that one which does not reply is not flooded.
+  // Announce only entries that were sent to the peer, to avoid flooding a peer that does not reply.
   return Math.min(disk.savedIndex, progress.nextIndex - 1);
 }
 
-/** On a follower: the last entry on both disks, if it is of the leader's own term. Otherwise 0. */
+/**
+ * On a follower: the last entry that is on both its disk and the leader's, if that entry is from
+ * the current term. Otherwise 0.
+ */
 export function committedWithLeader(follower: State): LogIndex {
   const { leaderSavedIndex, disk, log, currentTerm } = follower;
   const index = Math.min(leaderSavedIndex, disk.savedIndex);

@@ -4,25 +4,31 @@ import type { Raft } from './raft.js';
 
 /** A member that stores nothing for this many election timeouts is not healthy. */
 export const STALLED_AFTER = 1;
-/** Nor is one that lacks what was committed this many election timeouts ago. */
+/** A member that lacks entries committed this many election timeouts ago is not healthy. */
 const BEHIND_AFTER = 2;
-/** Entries do not reach a member if they are still lost after it has stalled for so long. */
+/**
+ * A member is considered unreachable for entries if they are still being lost after it has been
+ * stalled for this many election timeouts.
+ */
 const UNREACHED_AFTER = 5;
 
 /** What a leader knows about a member of its cluster. */
 export interface Health {
-  /** It stores the entries that it is sent, in time. */
+  /** Whether the member stores the entries that it is sent in time. */
   readonly isHealthy: boolean;
   /**
-   * For how long (ms) it has made no progress: it has not replied, or it lacks entries and has
-   * stored nothing. Counted from the election at most.
+   * How long (ms) the member has made no progress: it has not replied, or it lacks entries and has
+   * stored nothing. The time before this leader's election does not count.
    */
   readonly stalledMs: number;
-  /** For how long (ms) it has not replied at all. At most `stalledMs`. */
+  /** How long (ms) the member has not replied at all. At most `stalledMs`. */
   readonly silentMs: number;
-  /** It has stored all that was committed so long (ms) ago. Infinity: nothing is known. */
+  /**
+   * The member has stored everything that was committed at least this many milliseconds ago.
+   * Infinity if the leader does not know yet.
+   */
   readonly behindMs: number;
-  /** It has the leader's log through this index on its disk. */
+  /** The member has the leader's log through this index on its disk. */
   readonly storedIndex: LogIndex;
 }
 
@@ -35,11 +41,12 @@ const UNKNOWN: Health = {
 };
 
 /**
- * The only definition of health (docs/decisions/0034). Only a leader knows it, also for itself.
+ * The only definition of member health (docs/decisions/0034). Only the leader can judge the health
+ * of a member, including its own.
  *
- * Replies to heartbeats are not enough: a member whose disk hangs sends them too. While nothing is
- * written, such a member looks healthy. To be sure, call `appendEmptyEntry`, and wait until
- * `storedIndex` has reached that entry.
+ * Replies to heartbeats are not enough, because a member whose disk hangs sends them too. While
+ * nothing is written, such a member looks healthy. To be sure, call `appendEmptyEntry`, and wait
+ * until `storedIndex` has reached that entry.
  */
 export function healthOf(raft: Raft, id: MemberId): Health {
   if (raft.role !== 'leader') return UNKNOWN;
@@ -81,9 +88,10 @@ export function lagsBehindMajority(raft: Raft): boolean {
 }
 
 /**
- * False if the entries of this leader keep getting lost on the way to a majority, as with a wrong
- * MTU. Its heartbeats would then keep the others from electing a leader that can commit. Entries
- * that only wait for a slow link or disk are not lost.
+ * Returns false if this leader's entries keep getting lost on the way to a majority, for example
+ * because of a wrong MTU. Its heartbeats would then prevent the other members from electing a
+ * leader that can commit. Entries that are merely delayed by a slow link or disk do not count as
+ * lost.
  */
 export function reachesQuorum({ configuration, progress, options }: Raft): boolean {
   return hasQuorum(configuration, (voter) => {
@@ -92,7 +100,7 @@ export function reachesQuorum({ configuration, progress, options }: Raft): boole
   });
 }
 
-/** @returns the index of the entry, or null if this member takes no proposals now */
+/** @returns the index of the entry, or null if this member is not accepting proposals */
 export function appendEmptyEntry(raft: Raft): LogIndex | null {
   if (raft.stopped || raft.role !== 'leader' || raft.transfer.underWay) return null;
   raft.scheduleTurn();

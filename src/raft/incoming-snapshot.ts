@@ -6,8 +6,8 @@ export interface IncomingInstall {
   readonly marker: SnapshotMarker;
   readonly incoming: IncomingSnapshot;
   /**
-   * Ends the wait of the transfer. Called after the snapshot was installed, or when the member
-   * stops.
+   * Resumes the transfer, which waits for the installation. Called after the snapshot was
+   * installed, or when the member stops.
    */
   readonly installed: () => void;
 }

@@ -3,8 +3,8 @@ import { TransferError } from './errors.js';
 import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * What only a leader keeps: the volatile state on leaders of Figure 2, and the requests that it has
- * in hand. raft.ts holds one instance of each class.
+ * State that only a leader keeps: the "volatile state on leaders" of Figure 2, and the reads and
+ * leadership transfer in progress. The class `Raft` in raft.ts owns the instances.
  */
 
 /**
@@ -12,11 +12,11 @@ import type { Configuration, LogIndex, MemberId, Term } from './messages.js';
  * Invariant: matchIndex < nextIndex.
  */
 export class Progress {
-  /** The next index to send. May move back. */
+  /** The next index to send. It may decrease. */
   nextIndex: LogIndex;
   /**
-   * The highest index that the peer has on disk as in this log. Only grows within a term, unless
-   * the peer's disk loses entries.
+   * The highest index through which the log on the peer's disk matches this log. It only grows
+   * within a term, unless the peer's disk loses entries.
    */
   matchIndex: LogIndex = 0;
   /**
@@ -31,37 +31,40 @@ export class Progress {
    */
   needsSnapshot = false;
   isSendingSnapshot = false;
-  /** AppendEntries with entries that have no reply yet. */
+  /** The number of AppendEntries requests with entries that have no reply yet. */
   inflight = 0;
   /** When (clock, ms) the peer last replied in this term. Used by the quorum check. */
   lastAckAt: number;
   /**
-   * When (clock, ms) the peer last stored entries or a part of a snapshot, or replied with the
+   * When (clock, ms) the peer last stored entries or a snapshot chunk, or confirmed that it has the
    * whole log. See health.ts.
    */
   advancedAt: number;
-  /** When (clock, ms) a message with entries or a part of a snapshot last got no reply. */
+  /** When (clock, ms) a message with entries or a snapshot chunk last went unanswered. */
   lostAt = -Infinity;
-  /** The peer has stored all that was committed at this time (clock, ms). */
+  /** The peer has stored everything that was committed at this time (clock, ms). */
   caughtUpAt = -Infinity;
-  /** A commit index that the peer has to reach next, and when (clock, ms) the leader had it. */
+  /**
+   * The commit index that the peer must reach next, and when (clock, ms) the leader was at that
+   * index.
+   */
   #goal: LogIndex = 0;
   #goalAt = -Infinity;
   /**
-   * When (clock, ms) the last heartbeat was sent. Entries do not replace one: they may need long on
-   * a slow link.
+   * When (clock, ms) the last heartbeat was sent. A message with entries does not replace a
+   * heartbeat, because it may take a long time on a slow link.
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the latest message was sent that the peer has accepted. Unlike lastAckAt, it
-   * shows that a reply was read late.
+   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
+   * lastAckAt, this time does not look recent when the leader reads an old reply late.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
   /**
-   * The peer has been told that it may commit through this index, not counting what is beyond the
-   * entries that it was sent.
+   * The peer has been told that it may commit through this index. It never exceeds the entries that
+   * the peer was sent.
    */
   sentCommitIndex: LogIndex = 0;
   /**
@@ -69,18 +72,18 @@ export class Progress {
    * commits up to it at once.
    */
   awaitedCommitIndex: LogIndex = 0;
-  /** Clients watch keys at the peer, according to its latest reply. */
+  /** Whether clients are watching keys on the peer, according to its latest reply. */
   isWatched = false;
   /**
-   * The peer has accepted a LogSummary. A lost message resets it, because the next one may reach
-   * another process with other data.
+   * Whether the peer has accepted a LogSummary. A lost message resets the flag, because the next
+   * message may reach a different process with different data.
    */
   isLogCompared = false;
 
   /**
-   * Index of the entry that removed the peer, or null. A removed peer does not count for any
-   * majority. It receives the log until it knows that this entry is committed, and so learns of its
-   * removal (thesis 4.2.2).
+   * Index of the entry that removed the peer, or null. A removed peer does not count towards any
+   * majority. It keeps receiving the log until it knows that this entry is committed, so that it
+   * learns of its removal (thesis 4.2.2).
    */
   leftAt: LogIndex | null = null;
   /** When (clock, ms) the leader stops sending the log to a removed peer. */
@@ -107,17 +110,23 @@ export class Progress {
     return this.sentCommitIndex >= Math.min(commitIndex, this.matchIndex);
   }
 
-  /** Whether a request or a watch of the peer may wait for a commit that it does not know. */
+  /**
+   * Whether a request or a watch on the peer may be waiting for a commit that the peer has not
+   * learned of.
+   */
   get isAwaitingCommit(): boolean {
     return this.isWatched || this.sentCommitIndex < this.awaitedCommitIndex;
   }
 
-  /** The peer is informed at once of commits through `index`. */
+  /** Makes the leader inform the peer at once of commits through `index`. */
   awaitCommit(index: LogIndex): void {
     this.awaitedCommitIndex = Math.max(this.awaitedCommitIndex, index);
   }
 
-  /** The peer has the log through `index` on its disk. Late and repeated replies change nothing. */
+  /**
+   * Records that the peer has the log through `index` on its disk. Late and repeated replies change
+   * nothing.
+   */
   raiseMatch(index: LogIndex): void {
     this.matchIndex = Math.max(this.matchIndex, index);
     this.nextIndex = Math.max(this.nextIndex, this.matchIndex + 1);
@@ -152,9 +161,9 @@ interface Leader {
 }
 
 /**
- * Creates the Progress of new members, and marks that of removed ones.
+ * Creates a Progress for each new member, and marks removed members as leaving.
  *
- * @param nextIndex of the new members
+ * @param nextIndex the initial nextIndex of the new members
  */
 export function trackMembers(
   { id, progress, log, options }: Leader,
@@ -191,11 +200,11 @@ export function isHigherTermOfRemovedPeer(
 }
 
 /**
- * Confirmation rounds, and requests of a follower for one, that may be under way at once. Reads
- * that arrive meanwhile share the next one.
+ * The maximum number of confirmation rounds, or of a follower's ReadIndex requests, in flight at
+ * once. Reads that arrive while the limit is reached share the next round.
  */
 export const MAX_READ_ROUNDS = 4;
-/** Limits the reads of a round, because they all end in one turn of the event loop. */
+/** Limits the reads per round, because they all complete in one turn of the event loop. */
 export const MAX_READS_PER_ROUND = 20_000;
 
 /**
@@ -211,9 +220,10 @@ interface Round {
 }
 
 /**
- * The linearizable reads of a leader (ReadIndex, thesis 6.4). A confirmation round serves all reads
- * that wait: it records `Raft.readIndex`, and is complete when a majority has replied to messages
- * that were sent after it began. Each AppendEntries carries the number of the latest round.
+ * The linearizable reads of a leader (ReadIndex, thesis 6.4). One confirmation round serves all
+ * waiting reads. The round records `Raft.readIndex`, and is complete when a majority has replied to
+ * messages that were sent after it began. Each AppendEntries carries the number of the latest
+ * round.
  */
 export class ReadRounds {
   /** The latest round since this member became leader. */
@@ -233,7 +243,7 @@ export class ReadRounds {
     this.#underWay.push({ number: ++this.current, readIndex, done });
   }
 
-  /** A majority has replied to messages of round `confirmed` or later. */
+  /** Called when a majority has replied to messages of round `confirmed` or later. */
   confirm(confirmed: number): void {
     while (this.#underWay[0] && this.#underWay[0].number <= confirmed) {
       const round = this.#underWay.shift();
@@ -255,7 +265,7 @@ interface UnderWay {
   readonly settle: (error: Error | null) => void;
 }
 
-/** The leadership transfer that is under way, if any (thesis 3.10). */
+/** The leadership transfer in progress, if any (thesis 3.10). */
 export class LeadershipTransfer {
   underWay: UnderWay | null = null;
 
@@ -268,8 +278,8 @@ export class LeadershipTransfer {
   }
 
   /**
-   * Called when this member is no longer the leader. The transfer has succeeded, even if another
-   * member than the target leads.
+   * Called when this member is no longer the leader. The transfer counts as successful even if the
+   * new leader is not the target.
    */
   end(): void {
     const ended = this.underWay;

@@ -20,13 +20,16 @@ export class LocalDisk {
   savedIndex: LogIndex;
   /** Highest index whose write has begun. Invariant: savedIndex <= savingIndex <= log.lastIndex. */
   savingIndex: LogIndex;
-  /** The log on disk begins after it. Invariant: log.marker.index <= markerIndex <= lastApplied. */
+  /**
+   * The log on disk begins after this index. Invariant: log.marker.index <= markerIndex <=
+   * lastApplied.
+   */
   markerIndex: LogIndex;
 
   #lastSave: Promise<void> = Promise.resolve();
-  /** When (clock, ms) the writes began that are not complete. */
+  /** The start times (clock, ms) of the writes in flight. */
   readonly #savesSince: number[] = [];
-  /** Number of writes of term and vote, and of those that are complete. */
+  /** How many writes of term and vote have begun, and how many have completed. */
   #hardStates = 0;
   #savedHardStates = 0;
 
@@ -57,8 +60,8 @@ export class LocalDisk {
   }
 
   /**
-   * Null when term, vote and the log through `index` are on disk. Otherwise a promise of the last
-   * write.
+   * Returns null if term, vote and the log through `index` are on disk. Otherwise returns a promise
+   * that resolves when the latest write completes.
    */
   untilSaved(index: LogIndex): Promise<void> | null {
     return this.savedIndex >= index && this.#savedHardStates === this.#hardStates
@@ -66,7 +69,7 @@ export class LocalDisk {
       : this.#lastSave;
   }
 
-  /** The same for term and vote only. */
+  /** Like `untilSaved`, but waits only for term and vote. */
   untilHardStateSaved(): Promise<void> | null {
     return this.untilSaved(0);
   }
@@ -106,8 +109,8 @@ export class LocalDisk {
   #onSaved(epoch: number, lastIndex: LogIndex, hardStates: number): void {
     this.#savesSince.shift();
     this.#savedHardStates = Math.max(this.#savedHardStates, hardStates);
-    // Entries were deleted since then, so this write says nothing about the log as it is now. The
-    // next one does.
+    // If entries were deleted after this write began, it says nothing about the current log. The
+    // next write will advance savedIndex.
     if (epoch !== this.owner.log.epoch || lastIndex <= this.savedIndex) return;
     this.savedIndex = lastIndex;
     this.owner.entryTimes.saved.add(lastIndex, this.owner.ports.clock.now());

@@ -10,22 +10,22 @@ import {
   type Term,
 } from './messages.js';
 
-/** The log in memory. That on disk may begin later: see LocalDisk.markerIndex. */
+/** The log in memory. The log on disk may begin at a later index: see LocalDisk.markerIndex. */
 export class RaftLog {
   #entries: LogEntry[] = [];
   /** End positions of the marker and of each entry, in bytes since the log was opened. */
   #ends: number[] = [0];
   #marker: SnapshotMarker;
   /**
-   * Rises whenever entries are deleted from the end. A write that began before can then be
-   * recognized.
+   * Incremented whenever entries are deleted from the end of the log, so that a write that began
+   * before the deletion can be recognized.
    */
   #epoch = 0;
   /** The entries that change the configuration, ascending. */
   #changes: LogEntry[] = [];
   /** See LogSummary. It may lack the oldest terms, but has no gaps. */
   #termHistory: EntryId[];
-  /** Called whenever another configuration is in force. */
+  /** Called whenever a different configuration takes effect. */
   onConfiguration: () => void = () => {};
 
   constructor(marker: SnapshotMarker, entries: readonly LogEntry[]) {
@@ -60,12 +60,12 @@ export class RaftLog {
     return this.bytesBetween(this.#marker.index, this.lastIndex);
   }
 
-  /** Size of the entries after `after` through `through`. */
+  /** Total size of the entries in the index range (`after`, `through`]. */
   bytesBetween(after: LogIndex, through: LogIndex): number {
     return this.#endAt(through) - this.#endAt(after);
   }
 
-  /** The lowest index after which the log has at most `bytes`. */
+  /** The lowest index such that the entries after it take at most `bytes`. */
   indexBeforeLast(bytes: number): LogIndex {
     const start = this.#endAt(this.lastIndex) - bytes;
     let low = this.#marker.index;
@@ -118,7 +118,7 @@ export class RaftLog {
     return this.#entries[index - this.firstIndex]?.term ?? null;
   }
 
-  /** 0 when it is not known. */
+  /** Returns 0 if the checksum is not known. */
   checksumAt(index: LogIndex): number {
     if (index === this.#marker.index) return this.#marker.checksum ?? 0;
     return this.#entries[index - this.firstIndex]?.checksum ?? 0;
@@ -130,7 +130,7 @@ export class RaftLog {
     return { lastIndex, termHistory: termHistory.slice(-MAX_TERM_HISTORY) };
   }
 
-  /** The marker of a snapshot through `index`, which the log holds. */
+  /** Returns the marker for a snapshot through `index`. The log must contain that index. */
   markerAt(index: LogIndex): SnapshotMarker {
     const { termHistory } = this.summary(index);
     const configuration = this.configurationAt(index);
@@ -200,14 +200,14 @@ export class RaftLog {
     return this.#entries.slice(start, end);
   }
 
-  /** From `from` through `through`, both included. */
+  /** Returns the entries from `from` through `through`, inclusive. */
   between(from: LogIndex, through: LogIndex): LogEntry[] {
     return this.#entries.slice(from - this.firstIndex, through - this.firstIndex + 1);
   }
 
   /**
-   * The last index up to `index` whose term is at most `term`. A log with `term` at `index` cannot
-   * match this one after it.
+   * Returns the last index up to `index` whose term is at most `term`. If another log has `term` at
+   * `index`, the two logs cannot match after the returned index.
    */
   lastIndexWithTermAtMost(index: LogIndex, term: Term): LogIndex {
     let candidate = Math.min(index, this.lastIndex);

@@ -23,16 +23,16 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  */
 
 /**
- * Starts an election when no message of a leader has arrived within the election timeout, or when
- * the process of the leader has ended.
+ * Starts an election when no message from a leader has arrived within the election timeout, or when
+ * the leader's process has exited.
  */
 export async function runElection(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
   while (!raft.stopped) {
     const asleepSince = clock.now();
     await clock.sleep(raft.options.pollIntervalMs);
-    // If this process was suspended, messages of the leader may still wait to be read. Read them
-    // before judging the leader.
+    // If this process was suspended, messages from the leader may still be waiting to be read. Read
+    // them before deciding that the leader has failed.
     const asleepMs = clock.now() - asleepSince;
     if (raft.stopped) return;
     if (asleepMs <= raft.options.electionTimeoutMs / 2) {
@@ -67,8 +67,8 @@ function checkElectionTimeout(raft: Raft): void {
 }
 
 /**
- * A learner starts no election, nor does a member that awaits its first snapshot. But their clients
- * and other replicas must learn that they have no leader.
+ * Learners and members that await their first snapshot never start an election. They must still
+ * forget a silent leader, so that their clients and other replicas learn that they have none.
  */
 function forgetSilentLeader(raft: Raft): void {
   if (raft.leaderId === null) return;
@@ -77,8 +77,8 @@ function forgetSilentLeader(raft: Raft): void {
 }
 
 /**
- * If the process of the leader has ended, this member grants votes from now on, and soon starts an
- * election.
+ * Checks whether the leader's process has exited. If so, this member grants votes from now on, and
+ * soon starts an election.
  */
 async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
   const { lastHeardFromLeader, options } = raft;
@@ -91,9 +91,9 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 }
 
 /**
- * While this member is the leader: sends heartbeats, steps down when no majority replies (thesis
- * 6.2), and transfers leadership when its disk does not respond. On every member: ends requests
- * that have waited too long for a leader.
+ * While this member is the leader, this loop sends heartbeats, steps down when no majority replies
+ * (thesis 6.2), and transfers leadership when the local disk does not respond. On every member, it
+ * expires requests that have waited too long for a leader.
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
@@ -121,9 +121,9 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
     return;
   }
   raft.transfer.expire(now);
-  completeJointChange(raft); // it may have waited for the transfer
+  completeJointChange(raft); // the transfer may have delayed it
   dropRemovedPeers(raft);
-  compactIfDue(raft); // a slow peer may have stored the entries that the log was keeping for it
+  compactIfDue(raft); // a slow peer may have caught up, so the log can drop the entries kept for it
   if (!wasSuspended && lagsBehindMajority(raft)) {
     transferToBestPeer(raft, 'its disk does not respond');
   }
@@ -134,15 +134,15 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
     // The sleeps of this loop end up to a few milliseconds early or late.
     const isDue = silentMs >= heartbeatIntervalMs - pollIntervalMs / 2;
     if (silentMs > 2 * heartbeatIntervalMs) raft.counts.lateHeartbeats++;
-    if (isDue) replicateTo(raft, peer); // sends entries again whose message was lost
+    if (isDue) replicateTo(raft, peer); // resends entries whose message was lost
     if (isDue || !progress.knowsCommitIndex(raft.commitIndex)) sendHeartbeatTo(raft, peer);
   }
 }
 
 /**
  * Applies committed entries that are on this member's disk, in order, and installs snapshots.
- * Nothing else calls stateMachine.apply. No part of consensus waits meanwhile: a slow state machine
- * delays responses to clients, and never elections.
+ * Nothing else calls stateMachine.apply. Consensus never waits for this loop, so a slow state
+ * machine delays responses to clients but never elections.
  */
 export async function runApplier(raft: Raft): Promise<void> {
   while (!raft.stopped) {
@@ -153,7 +153,8 @@ export async function runApplier(raft: Raft): Promise<void> {
     const entries = nextBatch(raft);
     if (entries.length === 0) {
       await raft.commitAdvanced.wait();
-      // The leader first sends the commit index, so that all members apply the entries at once.
+      // Let the leader send the commit index first, so that all members apply the entries in
+      // parallel.
       if (isCommitAwaited(raft)) await endOfTurn(raft);
       continue;
     }
@@ -188,7 +189,7 @@ async function installPending(raft: Raft): Promise<void> {
   const install = raft.pendingInstall;
   if (!install) return;
   const { marker, incoming } = install;
-  // The log does not change meanwhile: a member with a pending installation appends nothing.
+  // The log cannot change meanwhile, because a member with a pending installation appends nothing.
   const keepFollowing = raft.log.termAt(marker.index) === marker.term;
   await raft.ports.store.install(marker, keepFollowing);
   await raft.ports.stateMachine.installSnapshot(marker, incoming);
@@ -200,9 +201,9 @@ async function installPending(raft: Raft): Promise<void> {
 }
 
 /**
- * Group commit. Runs once at the end of a turn of the event loop in which requests arrived: they
- * share one log write, one AppendEntries per peer and one confirmation round, or one message to the
- * leader.
+ * Group commit. Runs once at the end of each turn of the event loop in which requests arrived. On
+ * the leader, the requests share one log write, one AppendEntries per peer and one confirmation
+ * round. On a follower, they share the messages to the leader.
  */
 export function endTurn(raft: Raft): void {
   if (raft.role === 'leader') {
@@ -217,8 +218,8 @@ function endLeaderTurn(raft: Raft): void {
   if (stepDownIfRemoved(raft)) return;
   completeJointChange(raft);
   appendWaiting(raft);
-  // The peers come first, because a commit waits for their disks. The leader counts itself when its
-  // own write is complete.
+  // Send to the peers before writing locally, because a commit waits for their disks. The leader
+  // counts itself when its own write is complete.
   for (const peer of raft.progress.keys()) replicateTo(raft, peer);
   raft.disk.saveLog();
   beginReadRound(raft);

@@ -5,29 +5,29 @@ import { sendHeartbeatTo } from './rpc/append-entries.js';
 import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
 
 /*
- * Membership changes. A configuration is a log entry, and is in force as soon as it is appended.
- * The quorums of two consecutive configurations have a member in common, which makes this safe
- * under these rules:
+ * Membership changes. A configuration is a log entry, and takes effect as soon as it is appended.
+ * The quorums of two consecutive configurations overlap, which makes this safe under these rules:
  *
  *   1. A configuration is appended only after the previous one was committed.
  *   2. A leader first commits an entry of its own term. Otherwise two leaders that each delete
  *      uncommitted changes of the other could count disjoint majorities.
  *   3. A change adds or removes at most one voter (thesis 4.1). Or it is a joint change (§6), which
  *      takes two entries: one with both sets of voters, and one with the new set.
- *   4. When an entry is deleted from the log, the configuration before it is in force again.
+ *   4. When an entry is deleted from the log, the configuration before it takes effect again.
  *
- * README.md has the argument. The exception is the second voter of a cluster: see configuration.ts.
+ * README.md explains why. Adding the second voter of a cluster is an exception: see
+ * configuration.ts.
  */
 
 /** Why a change was not appended. */
 export type ChangeRefusal = 'notLeader' | 'nothingCommittedInTerm' | 'changeUnderWay';
 
-/** Null when a change can be appended. */
+/** Returns why a change cannot be appended now, or null if it can. */
 export function changeRefusal(raft: Raft): ChangeRefusal | null {
   return entryRefusal(raft) ?? (raft.configuration.outgoingVoters ? 'changeUnderWay' : null);
 }
 
-/** Rules 1 and 2. */
+/** Checks rules 1 and 2 above. */
 function entryRefusal(raft: Raft): ChangeRefusal | null {
   if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.underWay) {
     return 'notLeader';
@@ -47,7 +47,7 @@ export function changeConfiguration(
   return appendConfiguration(raft, next, payload);
 }
 
-/** Ends a joint change whose first entry is committed, whichever leader has begun it. */
+/** Ends a joint change whose first entry is committed, even if a previous leader began it. */
 export function completeJointChange(raft: Raft): void {
   if (!raft.configuration.outgoingVoters || entryRefusal(raft)) return;
   appendConfiguration(raft, withoutOutgoing(raft.configuration), Buffer.alloc(0));
@@ -63,8 +63,8 @@ function appendConfiguration(raft: Raft, next: Configuration, payload: Uint8Arra
 }
 
 /**
- * Stops sending the log to removed peers that do not reply. The others are dropped when they know
- * of their removal.
+ * Stops sending the log to removed peers that do not reply. Removed peers that do reply are dropped
+ * once they know of their removal.
  */
 export function dropRemovedPeers(raft: Raft): void {
   const now = raft.ports.clock.now();
@@ -76,11 +76,11 @@ export function dropRemovedPeers(raft: Raft): void {
 }
 
 /**
- * A leader that loses its vote stays leader until that is committed, without counting itself
- * (thesis 4.2.2). Then it sends the commit index to the peers, asks one of them to start an
+ * A leader that loses its vote remains leader until that change is committed, without counting
+ * itself (thesis 4.2.2). It then sends the commit index to the peers, asks one of them to start an
  * election, and steps down.
  *
- * @returns whether it has stepped down
+ * @returns whether this member has stepped down
  */
 export function stepDownIfRemoved(raft: Raft): boolean {
   if (raft.isVoter || raft.log.configurationIndex > raft.commitIndex) return false;

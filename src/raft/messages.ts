@@ -8,12 +8,12 @@ import { MalformedMessageError } from '../rpc/wire.js';
 export type Term = number;
 /** A position in the log. The first entry has index 1; 0 is the empty log. Below 2^53. */
 export type LogIndex = number;
-/** 64 bits, never 0. Chosen by hashing, so it never fits a JavaScript number. */
+/** A 64-bit id that is never 0. It is a hash, so a JavaScript number cannot hold it. */
 export type MemberId = bigint;
 
 /**
- * A slot of the log. `record` is its one encoding, shared by disk and wire (entry-codec.ts);
- * `payload` is a view into it.
+ * One entry of the log. `record` is its encoding, which is the same on disk and on the wire
+ * (entry-codec.ts). `payload` is a view into `record`.
  */
 export interface LogEntry {
   readonly index: LogIndex;
@@ -32,8 +32,9 @@ export interface LogEntry {
   /** The CRC-32 in the record. Signed, so that V8 stores it without allocating. */
   readonly checksum: number;
   /**
-   * Where the record is. Cheaper than `record` and `payload`, which create a view each time. Other
-   * entries share the memory, so it must not be changed or transferred.
+   * The location of the record. These fields are cheaper than `record` and `payload`, which create
+   * a view on each access. Other entries share the memory, so it must not be modified or
+   * transferred.
    */
   readonly memory: ArrayBufferLike;
   readonly offset: number;
@@ -50,17 +51,20 @@ export interface HardState {
 export interface Configuration {
   /** Empty only on a member that has joined and has not received its first snapshot. */
   readonly voters: readonly MemberId[];
-  /** Receive the log, but do not count for any majority (thesis 4.2.1). */
+  /** Learners receive the log, but do not count towards any majority (thesis 4.2.1). */
   readonly learners: readonly MemberId[];
   /**
-   * Present only during a joint change (§6): the voters before it. Each decision then needs a
-   * majority of them too. Each of them is also in `voters` or in `learners`, which say what it is
-   * after the change.
+   * The voters before a joint change (§6). Present only during that change, when each decision also
+   * needs a majority of these voters. Each of them also appears in `voters` or in `learners`,
+   * depending on its role after the change.
    */
   readonly outgoingVoters?: readonly MemberId[];
 }
 
-/** Reads a configuration from a message or a record, where a list that is absent is empty. */
+/**
+ * Reads a configuration from a message or a record, in which an absent list is decoded as an empty
+ * one.
+ */
 export function configurationFrom({
   voters,
   learners,
@@ -79,7 +83,9 @@ export function withoutOutgoing({ voters, learners }: Configuration): Configurat
   return { voters, learners };
 }
 
-/** Whether a configuration with voters is as `Configuration` describes it. */
+/**
+ * Whether a configuration has voters and satisfies the invariants documented on `Configuration`.
+ */
 export function isWellFormed({ voters, learners, outgoingVoters = [] }: Configuration): boolean {
   const members = new Set([...voters, ...learners]);
   return (
@@ -136,13 +142,13 @@ export type { EntryId };
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /**
- * Each election raises the term by one. With a thousand elections a second, an absent member misses
- * this many in fifty days.
+ * The largest plausible jump between terms. Each election raises the term by one, so even at a
+ * thousand elections per second, a member would have to be absent for fifty days to miss this many.
  */
 export const MAX_TERM_LEAP = 2 ** 32;
 
 /**
- * @param ownTerm of the receiver of a request, or of the request that a reply belongs to
+ * @param ownTerm the receiver's term for a request, or the request's term for a reply
  * @throws MalformedMessageError
  */
 export function checkTerm(term: Term, ownTerm: Term): void {

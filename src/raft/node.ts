@@ -39,12 +39,12 @@ export { HEARTBEATS_BEFORE_ELECTION } from './raft.js';
 export type { ProposalOutcome };
 
 /**
- * The entry point of consensus, as `Node` is in etcd's raft: starts its loops, and passes requests
- * of clients and peers to the Raft state.
+ * The entry point of consensus, like `Node` in etcd's raft. It starts the loops, and passes
+ * requests from clients and peers to the Raft state.
  *
  * Only code in this folder touches that state. All other code changes it through the methods of
- * this class, and reads it through `status`. So the rules of Raft can be checked by reading this
- * folder.
+ * this class, and reads it through `status`. The rules of Raft can therefore be verified by reading
+ * only this folder.
  */
 export class RaftNode {
   readonly #raft: Raft;
@@ -60,8 +60,8 @@ export class RaftNode {
   }
 
   /**
-   * The only way to the state from outside, for the tests of consensus (test/raft) and for the
-   * invariants and mutations of the simulator (test/simulation). No other code may call it.
+   * Exposes the internal state to the consensus tests (test/raft) and to the simulator's invariants
+   * and mutations (test/simulation). No other code may call this method.
    */
   static inspect(node: RaftNode): Raft {
     return node.#raft;
@@ -86,7 +86,7 @@ export class RaftNode {
     this.#raft.stop();
   }
 
-  /** Like `halt`, because of an error, which `RaftPorts.onFailure` then receives. */
+  /** Like `halt`, but for an error, which is passed to `RaftPorts.onFailure`. */
   fail(error: unknown): void {
     this.#raft.fail(error);
   }
@@ -104,8 +104,9 @@ export class RaftNode {
   }
 
   /**
-   * Call it repeatedly while `peer` belongs to a working cluster whose log has diverged from the
-   * log of this member. Consensus fails with DivergedError, unless it has a leader of its own.
+   * Call this repeatedly while `peer` belongs to a working cluster whose log has diverged from this
+   * member's log. Consensus eventually fails with DivergedError, unless this member has a leader of
+   * its own.
    */
   onDivergedCluster(peer: MemberId): void {
     this.#raft.guard(() => onDivergedCluster(this.#raft, peer));
@@ -121,9 +122,10 @@ export class RaftNode {
   }
 
   /**
-   * Calls `done` with an index that includes every write that was acknowledged before this call, or
-   * with null when no leader confirmed it in time. The index may not be committed yet, and a later
-   * leader may have a shorter log. An entry of a later term includes those writes too.
+   * Calls `done` with an index that covers every write acknowledged before this call, or with null
+   * if no leader confirmed the read in time. The index may not be committed yet, and a later leader
+   * may have a shorter log. Any entry of a later term also covers those writes, so the caller can
+   * stop waiting when such an entry is applied.
    */
   readIndex(deadline: number, done: WaitingRead['done']): void {
     this.#raft.waiting.addRead({ deadline, done });
@@ -132,17 +134,17 @@ export class RaftNode {
   }
 
   /**
-   * Called at the start if the state machine's data are damaged. The member applies nothing until a
-   * snapshot of the leader has replaced them. Its log is intact, so it still votes and stores
-   * entries. If it is the leader, it transfers leadership.
+   * Called at startup if the state machine's data is damaged. The member applies nothing until a
+   * snapshot from the leader has replaced that data. Its log is intact, so it still votes and
+   * stores entries. If it is the leader, it transfers leadership.
    */
   requestSnapshot(): void {
     this.#raft.neededSnapshot ??= this.#raft.ports.stateMachine.lastApplied;
   }
 
   /**
-   * The response of the leader, which is another member. Undefined when there is none: the caller
-   * may repeat the request.
+   * Forwards a request to the leader, which must be another member, and resolves to its response.
+   * Resolves to undefined if there is no response, in which case the caller may retry.
    */
   forwardRequest(request: ForwardedRequest['request']): Promise<ForwardedResponse['response']> {
     return forwardRequest(this.#raft, request);
@@ -151,7 +153,7 @@ export class RaftNode {
   /**
    * On the leader: appends an entry without a command, to learn which members store it.
    *
-   * @returns its index, or null if this member takes no proposals now
+   * @returns the index of the entry, or null if this member is not accepting proposals
    */
   appendEmptyEntry(): LogIndex | null {
     return appendEmptyEntry(this.#raft);
@@ -159,7 +161,8 @@ export class RaftNode {
 
   /**
    * On the leader: appends a change of at most one voter, or begins a joint change if `next` has
-   * `outgoingVoters`. It is in force at once. Consensus completes a joint change by itself.
+   * `outgoingVoters`. The change takes effect at once. Consensus completes a joint change by
+   * itself.
    *
    * @param payload the command for the state machine
    */
@@ -168,8 +171,9 @@ export class RaftNode {
   }
 
   /**
-   * Resolves when this member does not lead any more. Rejects with TransferError when it does not
-   * lead, or when the target is unfit or too slow. Without a target: to the peer that needs least.
+   * Resolves when this member is no longer the leader. Rejects with TransferError if this member is
+   * not the leader, or if the target cannot lead or does not take over in time. The default target
+   * is the most up-to-date voter.
    */
   transferLeadership(target?: MemberId): Promise<void> {
     return new Promise((resolve, reject) => {
@@ -196,9 +200,10 @@ export class PeerReceiver implements PeerHandler {
   readonly forwardRequest = (args: ForwardedRequest) => this.#answer(answerForwardRequest, args);
 
   /**
-   * There is no reply when the member has stopped. A MalformedMessageError is the fault of the
-   * sender, and goes to the transport. It is thrown only before the message changes anything: code
-   * that changes the state runs in Raft.guard. Every other error stops the member.
+   * Resolves to null, for no reply, if the member has stopped. A MalformedMessageError is the
+   * sender's fault, and is passed on to the transport. It is thrown only before the message changes
+   * anything, because code that changes the state runs in Raft.guard. Every other error stops the
+   * member.
    */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,

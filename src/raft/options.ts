@@ -16,13 +16,19 @@ export interface RaftOptions {
   /** Number of applied entries that compaction keeps in memory for a follower that is down. */
   readonly snapshotCatchupEntries: number;
   /**
-   * A larger log is compacted at once, to half of this size unless peers need more. Also limits the
-   * entries that wait for the state machine, and the log on disk: see compaction.ts.
+   * A log that exceeds this size is compacted at once, to half of this size unless peers need more.
+   * This setting also limits the entries that wait for the state machine, and the log on disk: see
+   * compaction.ts.
    */
   readonly maxLogBytes: number;
-  /** Maximum size of the entries in one AppendEntries, unless it is a single larger one. */
+  /**
+   * Maximum total size of the entries in one AppendEntries. A single larger entry is sent alone.
+   */
   readonly maxAppendBytes: number;
-  /** A leader rejects proposals while this and `maxLogBytes` together are not applied. */
+  /**
+   * A leader rejects proposals while the size of its unapplied entries is at least this value plus
+   * `maxLogBytes`.
+   */
   readonly maxUncommittedBytes: number;
   /** Number of messages with entries that are sent to a peer without waiting for a reply. */
   readonly maxInflightAppends: number;

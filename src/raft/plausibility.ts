@@ -6,10 +6,11 @@ import type { AppendEntriesArgs, Configuration, LogEntry, MemberId, Term } from 
 import type { StateMachine } from './ports.js';
 
 /*
- * Raft trusts all members of the cluster. But a message that no correct member sends would stop its
- * receiver, or do permanent damage. These checks compare a message with the state of the receiver.
- * They run before the message changes anything, and throw MalformedMessageError: the sender then
- * loses its connection. The checks that need no state are in src/transport/messages.ts.
+ * Raft trusts all members of the cluster. However, a message that no correct member would send
+ * could stop its receiver or do permanent damage. These checks compare a message with the
+ * receiver's state. They run before the message changes anything, and throw MalformedMessageError,
+ * which closes the sender's connection. The checks that need no state are in
+ * src/transport/messages.ts.
  */
 
 interface Receiver {

@@ -37,7 +37,7 @@ export interface Loaded {
 /** Written atomically. */
 export interface Change {
   readonly hardState?: HardState;
-  /** Consecutive. Whatever the log held from the first of these indexes on is replaced. */
+  /** Consecutive entries. They replace whatever the log held from the first entry's index on. */
   readonly entries?: readonly LogEntry[];
 }
 
@@ -46,9 +46,9 @@ export interface Change {
  * synced write.
  */
 export interface RaftStore {
-  /** Called once, at the start. Rejects when the data are damaged. */
+  /** Called once, at startup. Rejects if the data is damaged. */
   load(): Promise<Loaded>;
-  /** Resolves once `change` is on disk. Rejects with StorageError: the member must then stop. */
+  /** Resolves once `change` is on disk. If it rejects with StorageError, the member must stop. */
   save(change: Change): Promise<void>;
   /**
    * Deletes the entries through `marker.index`, which the state machine has durably applied.
@@ -56,9 +56,9 @@ export interface RaftStore {
    */
   compact(marker: SnapshotMarker): Promise<void>;
   /**
-   * Switches to the snapshot that was received last, in one write: after a restart the state
-   * machine has its data, and the log starts at `marker`. With `keepFollowing` the entries after it
-   * are kept, otherwise the log is empty.
+   * Atomically switches to the most recently received snapshot. After a restart, the state machine
+   * has the snapshot's data and the log starts at `marker`. With `keepFollowing`, the entries after
+   * the marker are kept. Otherwise the log is empty.
    */
   install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void>;
   close(): Promise<void>;
@@ -88,7 +88,10 @@ export interface IncomingSnapshot {
 export interface StateMachine {
   /** The last applied index when the member starts. */
   readonly lastApplied: LogIndex;
-  /** Clients wait for the changes of any entry, so this member must learn of commits at once. */
+  /**
+   * Whether clients are watching for changes. Any entry may affect them, so this member must learn
+   * of commits at once.
+   */
   readonly isWatched: boolean;
   /**
    * Applies consecutive committed entries. Consensus continues meanwhile. If it rejects, the member
@@ -96,30 +99,31 @@ export interface StateMachine {
    */
   apply(entries: readonly LogEntry[]): void | Promise<void>;
   /**
-   * Checks a proposal of the member `origin`. Returns what is appended, which may have fewer
-   * permissions.
-   * @throws MalformedMessageError when it cannot be decoded, or `origin` may not propose it
+   * Checks a proposal from the member `origin`. Returns the payload to append, which may carry
+   * fewer permissions than the original.
+   * @throws MalformedMessageError if the payload cannot be decoded, or `origin` may not propose it
    */
   admitProposal(payload: Buffer, origin: MemberId): Buffer;
   /**
-   * Checks an entry of the leader before it is appended. @param before the configuration before it
-   * @throws MalformedMessageError when it could not be applied
+   * Checks an entry from the leader before it is appended.
+   * @param before the configuration before the entry
+   * @throws MalformedMessageError if applying the entry would fail
    */
   checkEntry(entry: LogEntry, before: Configuration): void;
-  /** Makes all applied entries durable. Resolves to the last of them. */
+  /** Makes all applied entries durable. Resolves to the index and term of the last one. */
   persist(): Promise<{ readonly index: LogIndex; readonly term: number }>;
   /** @param configurationAt the configuration as of an index, for the snapshot's marker */
   openSnapshot(configurationAt: (index: LogIndex) => Configuration): Promise<OutgoingSnapshot>;
   receiveSnapshot(marker: SnapshotMarker): Promise<IncomingSnapshot>;
-  /** Continues with the data of the snapshot. Called after RaftStore.install. */
+  /** Switches the state machine to the snapshot's data. Called after RaftStore.install. */
   installSnapshot(marker: SnapshotMarker, incoming: IncomingSnapshot): Promise<void>;
 }
 
 /**
- * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null when
- * there will be none: the connection has ended, or the peer does not reply. Messages may arrive
- * late or out of order. A request arrives at most once: forwarded proposals rely on this. Never
- * rejects.
+ * Sends RPCs to a peer. Each method resolves to the reply, however late it arrives, or to null if
+ * no reply will come because the connection has closed or the peer does not respond. The methods
+ * never reject. Messages may arrive late or out of order, but a request arrives at most once.
+ * Forwarded proposals rely on that.
  */
 export interface Transport {
   requestVote(peer: MemberId, args: RequestVoteArgs): Promise<RequestVoteReply | null>;
@@ -133,15 +137,15 @@ export interface Transport {
   readIndex(peer: MemberId, args: ReadIndexArgs): Promise<ReadIndexReply | null>;
   forwardRequest(peer: MemberId, args: ForwardedRequest): Promise<ForwardedResponse | null>;
   /**
-   * Whether the process of `peer` has ended: its machine responds, but nothing listens at its peer
-   * URLs.
+   * Whether the process of `peer` has exited, which means that its machine responds but nothing
+   * listens at its peer URLs.
    */
   isDown(peer: MemberId): Promise<boolean>;
 }
 
 /**
- * Handles the RPCs of peers. Resolves to null for no reply. Rejects with MalformedMessageError when
- * no member would send the message.
+ * Handles RPCs from peers. A method resolves to null to send no reply. It rejects with
+ * MalformedMessageError if no correct member would send the message.
  */
 export interface PeerHandler {
   requestVote(args: RequestVoteArgs): Promise<RequestVoteReply | null>;
@@ -168,9 +172,12 @@ export interface RaftPorts {
     request: ForwardedRequest['request'],
   ) => Promise<ForwardedResponse['response']>;
   readonly logger: Logger;
-  /** Called whenever this member has a leader, and learns that the log of `peer` has diverged. */
+  /**
+   * Called whenever this member learns that the log of `peer` has diverged, provided that this
+   * member has a leader.
+   */
   readonly onDivergence?: (peer: MemberId) => void;
-  /** Called whenever another configuration is in force. */
+  /** Called whenever a different configuration takes effect. */
   readonly onConfiguration?: () => void;
   /**
    * Called once, when the disk has failed or an invariant does not hold. The member has stopped.

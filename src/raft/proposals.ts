@@ -19,7 +19,7 @@ export function proposalRefusal(raft: Raft): Error | null {
 export function appendWaiting(raft: Raft): void {
   for (const proposal of raft.waiting.takeProposals()) {
     const refusal = proposalRefusal(raft);
-    // While the leadership moves, proposals wait.
+    // Proposals wait during a leadership transfer.
     if (refusal instanceof NotLeaderError) {
       raft.waiting.addProposal(proposal);
     } else if (refusal) {

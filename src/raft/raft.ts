@@ -39,7 +39,7 @@ import { WaitingRequests } from './waiting-requests.js';
  * again.
  */
 export class Raft {
-  // Persistent: on disk before the member sends anything that depends on it (§5.1).
+  // Persistent state. It is on disk before the member sends anything that depends on it (§5.1).
   /** Latest term seen. Starts at 0 and never decreases. */
   currentTerm: Term;
   /**
@@ -50,7 +50,7 @@ export class Raft {
   /** Entries after the last snapshot. The first index is 1; index 0 is the empty log. */
   readonly log: RaftLog;
 
-  // Volatile on every member.
+  // Volatile state on every member.
   role: Role = 'follower';
   /**
    * The leader of currentTerm, or null if it is not known. It may have been deposed in the
@@ -68,22 +68,22 @@ export class Raft {
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
   /**
-   * Set while the state machine's data are damaged: a snapshot through this index or later must
-   * replace them.
+   * Set while the state machine's data is damaged. A snapshot through this index or later must
+   * replace the data.
    */
   neededSnapshot: LogIndex | null = null;
-  /** What of the state above is on this member's disk. */
+  /** Tracks how much of the persistent state is on this member's disk. */
   readonly disk: LocalDisk;
   /**
    * When (clock, ms) the member last heard from a leader, granted a vote or started an election.
-   * runElection polls it: there is no timer.
+   * runElection polls this value instead of using a timer.
    */
   lastHeardFromLeader: number;
   /** When (clock, ms) runElection last checked whether the process of a silent leader has ended. */
   leaderCheckedAt = -Infinity;
   /**
-   * After this long (ms) without a leader the member starts an election. Drawn at random for each
-   * election.
+   * How long (ms) the member waits without a leader before it starts an election. Chosen at random
+   * for each election.
    */
   randomizedElectionTimeoutMs = 0;
   /**
@@ -94,8 +94,8 @@ export class Raft {
   /** A snapshot that is being received. */
   incomingTransfer: IncomingTransfer | null = null;
   /**
-   * A chunk is being written. A repeated chunk that arrives meanwhile is answered with the current
-   * offset.
+   * True while a chunk is being written. A repeated chunk that arrives meanwhile is answered with
+   * the current offset.
    */
   isReceivingSnapshot = false;
   /** Settles when the latest chunk was written or discarded. */
@@ -103,20 +103,25 @@ export class Raft {
 
   /** The latest leader that this member has rejected because their logs have diverged. */
   divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
-  /** Since when (clock, ms) it has known of a diverged cluster, and has had no leader itself. */
+  /**
+   * When (clock, ms) this member learned of a diverged cluster. Reset when it has a leader again.
+   */
   divergedSince: number | null = null;
 
-  // Volatile on a candidate: the members that granted their vote.
+  // Volatile state on a candidate: the members that granted their vote.
   readonly votes = new Set<MemberId>();
 
-  // Volatile on a leader, rebuilt at each election.
+  // Volatile state on a leader, rebuilt after each election.
   readonly progress = new Map<MemberId, Progress>();
   /**
    * Snapshots that are being sent. Compaction keeps the entries after them, which those peers need
    * next.
    */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
-  /** The highest `leaderSavedIndex` that it has sent. A follower may have committed so far. */
+  /**
+   * The highest `leaderSavedIndex` that this leader has sent. A follower may have committed through
+   * this index.
+   */
   announcedIndex: LogIndex = 0;
   readonly readRounds = new ReadRounds();
   readonly transfer = new LeadershipTransfer();
@@ -129,9 +134,11 @@ export class Raft {
 
   /** Proposals and reads of this member's clients that wait for the leader. */
   readonly waiting = new WaitingRequests();
-  /** ReadIndex requests to the leader without a reply. */
+  /** The number of ReadIndex requests to the leader that are in flight. */
   openReadIndexRequests = 0;
-  /** Requests to the leader without a reply. Each function ends one. */
+  /**
+   * The requests to the leader that are in flight. Each function cancels the wait for one reply.
+   */
   readonly #leaderRequests = new Set<() => void>();
 
   /**
@@ -194,9 +201,9 @@ export class Raft {
   }
 
   /**
-   * Voters may start an election. So may a member that loses its vote by an entry which is not
-   * known to be committed: it may have the only complete log. Its own vote does not count then
-   * (thesis 4.2.2).
+   * Whether this member may start an election. Voters may. So may a member that loses its vote
+   * through an entry that is not known to be committed, because it may have the only complete log.
+   * In that case its own vote does not count (thesis 4.2.2).
    */
   get mayCampaign(): boolean {
     if (this.isVoter) return true;
@@ -209,7 +216,7 @@ export class Raft {
     return this.configuration.voters.length === 0;
   }
 
-  /** This member does not need a snapshot through `index`. */
+  /** Whether this member already has the state through `index`, and so needs no snapshot of it. */
   hasStateThrough(index: LogIndex): boolean {
     return (
       index <= this.commitIndex && !this.isAwaitingFirstSnapshot && this.neededSnapshot === null
@@ -233,13 +240,14 @@ export class Raft {
   }
 
   /**
-   * Entries that wait for the state machine fill the log. Accepting more would exhaust the memory.
+   * Whether committed but unapplied entries fill the log. Accepting more entries would exhaust
+   * memory.
    */
   get isApplyingTooSlowly(): boolean {
     return this.log.bytesBetween(this.lastApplied, this.commitIndex) >= this.options.maxLogBytes;
   }
 
-  /** The other voters, of both sets during a joint change. */
+  /** The other voters. During a joint change, this includes both the old and the new voters. */
   get peers(): MemberId[] {
     const { voters, outgoingVoters } = this.configuration;
     const all = outgoingVoters ? [...new Set([...voters, ...outgoingVoters])] : voters;
@@ -327,9 +335,9 @@ export class Raft {
   }
 
   /**
-   * Whether this leader knows everything that was committed until an election timeout ago.
-   * `hasFreshQuorum` is not enough: if this process was suspended, it reads old replies as if they
-   * had just arrived.
+   * Whether this leader knows of everything that was committed at least one election timeout ago.
+   * `hasFreshQuorum` is not enough, because a process that was suspended reads old replies as if
+   * they had just arrived.
    */
   knowsRecentCommits(): boolean {
     if (this.role !== 'leader' || !this.hasCommittedInTerm()) return false;
@@ -352,14 +360,14 @@ export class Raft {
     );
   }
 
-  /** @param rangeMs between the shortest and the longest timeout */
+  /** @param rangeMs the difference between the shortest and the longest timeout */
   drawElectionTimeout(rangeMs = this.options.electionTimeoutMs): void {
     this.randomizedElectionTimeoutMs =
       this.options.electionTimeoutMs + this.ports.random.below(Math.max(1, Math.floor(rangeMs)));
   }
 
   /**
-   * Resolves to the reply of the leader, or to null when the term ends first: that leader may have
+   * Resolves to the leader's reply, or to null if the term ends first, because that leader may have
    * become unreachable.
    */
   replyInTerm<Reply>(reply: Promise<Reply | null>): Promise<Reply | null> {
@@ -390,7 +398,7 @@ export class Raft {
 
   /**
    * Appends an entry in currentTerm. `endTurn` writes it to disk and sends it to the peers, so the
-   * caller schedules a turn.
+   * caller must call `scheduleTurn`.
    */
   appendToLog(payload: Uint8Array, configuration: Configuration | null = null): LogEntry {
     const entry = makeEntry(this.log.lastIndex + 1, this.currentTerm, payload, configuration);
@@ -399,8 +407,8 @@ export class Raft {
   }
 
   /**
-   * Commits what a majority has on disk, if it is of the leader's own term, together with
-   * everything before it (§5.3, §5.4.2).
+   * Commits the last entry that a majority has on disk, and everything before it, if that entry is
+   * from the leader's own term (§5.3, §5.4.2).
    */
   advanceCommitIndex(): void {
     if (this.role !== 'leader') return;
@@ -409,13 +417,14 @@ export class Raft {
       : quorumReached(this.configuration, (voter) => this.#matchIndexOf(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
-      // Reads may wait for the first commit of the term, and peers for this commit index.
+      // Reads may be waiting for the first commit of the term, and peers may be waiting for this
+      // commit index.
       this.scheduleTurn();
       this.advanceCommitIndex(); // later entries may need another majority: see commitsAlone
     }
   }
 
-  /** @param index on followers at most the last entry that is known to match the leader's log */
+  /** @param index on a follower, must not exceed the last entry known to match the leader's log */
   raiseCommitIndex(index: LogIndex): void {
     if (index <= this.commitIndex) return;
     this.check(
@@ -428,8 +437,8 @@ export class Raft {
   }
 
   /**
-   * Whether this leader has committed an entry of its own term. Only then it knows which entries
-   * are committed (§8).
+   * Whether this leader has committed an entry of its own term. Only then does it know which
+   * entries are committed (§8).
    */
   hasCommittedInTerm(): boolean {
     return this.log.termAt(this.commitIndex) === this.currentTerm;
@@ -441,7 +450,7 @@ export class Raft {
 
   // The log and the disk.
 
-  /** Deletes entries that conflict with the leader's log. Committed entries never do. */
+  /** Deletes entries that conflict with the leader's log. Committed entries never conflict. */
   truncateFrom(index: LogIndex): void {
     this.check(
       index > this.commitIndex,
@@ -477,7 +486,7 @@ export class Raft {
     this.advanceCommitIndex();
     this.raiseCommitIndex(committedWithLeader(this));
     this.commitAdvanced.notifyAll();
-    // The follower commit waits for this disk too.
+    // The follower commit also waits for the leader's disk, so announce the new savedIndex.
     for (const progress of this.progress.values()) {
       if (progress.isAwaitingCommit) this.scheduleTurn();
     }
@@ -495,13 +504,13 @@ export class Raft {
     });
   }
 
-  /** The member takes part in consensus from now on. */
+  /** Makes the member take part in consensus again. */
   participate(): void {
     this.isParticipating = true;
     this.participating.notifyAll();
   }
 
-  // Ends.
+  // Errors and shutdown.
 
   /**
    * Runs code that changes the state. If it throws, the state may be inconsistent and the member
@@ -571,7 +580,8 @@ export class Raft {
 
   #onConfiguration(): void {
     if (this.role === 'leader') trackMembers(this, this.log.lastIndex, this.ports.clock.now());
-    // A client may have asked any member for the change, and a new member may ask any about it.
+    // Tell all peers of the commit at once, because a client may have requested the change through
+    // any member, and a new member may ask any member about it.
     for (const progress of this.progress.values()) progress.awaitCommit(this.log.lastIndex);
     const { voters, learners, outgoingVoters } = this.configuration;
     this.ports.logger.info(
@@ -594,15 +604,15 @@ export class Raft {
 }
 
 /**
- * A member that has started begins no election for this many heartbeat intervals: a working leader
- * would have sent one.
+ * After startup, a member waits this many heartbeat intervals before it starts an election. A
+ * working leader would have sent a heartbeat by then.
  */
 export const HEARTBEATS_BEFORE_ELECTION = 3;
 
 /**
- * How much of the first election timeout counts as passed when the member starts. With pre-vote an
- * early election does no harm. So a new cluster elects its leader sooner, as in etcd. A single
- * voter does not wait at all.
+ * How much of the first election timeout counts as already elapsed when the member starts. With
+ * pre-vote an early election does no harm, and it lets a new cluster elect its leader sooner, as in
+ * etcd. A single voter does not wait at all.
  */
 function headStartMs(
   { preVote, electionTimeoutMs, heartbeatIntervalMs }: RaftOptions,

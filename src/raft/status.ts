@@ -26,10 +26,11 @@ export type LogView = Pick<
 >;
 
 /**
- * What code outside this folder may know about consensus. Nothing here changes the state.
+ * The read-only view of consensus for code outside this folder.
  *
- * It is a view, not a copy, so that a request can consult it without an allocation. Values that are
- * read in one turn of the event loop belong together. After an `await`, read them again.
+ * It is a live view and not a copy, so that a request can consult it without allocating. Values
+ * that are read in the same turn of the event loop are consistent with each other. After an
+ * `await`, read them again.
  */
 export class RaftStatus {
   readonly #raft: Raft;
@@ -77,12 +78,12 @@ export class RaftStatus {
     return this.#raft.stopped;
   }
 
-  /** An error has stopped consensus. */
+  /** Whether an error has stopped consensus. */
   get hasFailed(): boolean {
     return this.#raft.failure !== null;
   }
 
-  /** The data of the state machine are damaged, and no snapshot has replaced them yet. */
+  /** Whether the state machine's data is damaged and has not been replaced by a snapshot yet. */
   get needsSnapshot(): boolean {
     return this.#raft.neededSnapshot !== null;
   }
@@ -106,7 +107,10 @@ export class RaftStatus {
     return this.#raft.progress;
   }
 
-  /** Whether a member stores entries in time. No member is healthy unless this one leads. */
+  /**
+   * Whether a member stores entries in time. Unless this member is the leader, it reports every
+   * member as unhealthy.
+   */
   healthOf(id: MemberId): Health {
     return healthOf(this.#raft, id);
   }
@@ -129,17 +133,22 @@ export class RaftStatus {
     return this.#raft.hasActiveLeader();
   }
 
-  /** Whether an entry of `term` is committed. Only then a leader knows all that is committed. */
+  /**
+   * Whether an entry of `term` is committed. Only then does a leader know of all committed entries.
+   */
   hasCommittedInTerm(): boolean {
     return this.#raft.hasCommittedInTerm();
   }
 
-  /** Whether this member leads, and knows all that was committed until an election timeout ago. */
+  /**
+   * Whether this member is the leader and knows of everything that was committed at least one
+   * election timeout ago.
+   */
   knowsRecentCommits(): boolean {
     return this.#raft.knowsRecentCommits();
   }
 
-  /** On the leader: the candidate that could take over soonest. Null: none can. */
+  /** On the leader: the candidate that could take over soonest, or null if none can. */
   bestSuccessor(isCandidate: (voter: MemberId) => boolean): MemberId | null {
     return bestSuccessor(this.#raft, isCandidate);
   }

@@ -22,13 +22,16 @@ export interface WaitingProposal {
 
 export interface WaitingRead {
   readonly deadline: number;
-  /** @param confirmedAt clock reading (ms). Set on success, so a batch reads the clock once */
+  /**
+   * @param confirmedAt clock reading (ms), passed on success so that a batch of reads needs to read
+   *   the clock only once
+   */
   readonly done: (readIndex: LogIndex | null, confirmedAt?: number) => void;
 }
 
 /**
- * Proposals and reads of this member's clients that wait for a leader. At the end of a turn they go
- * to the log, or to the leader.
+ * Proposals and reads from this member's clients that wait for a leader. At the end of a turn of
+ * the event loop, the leader processes them and a follower forwards them to the leader.
  */
 export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
@@ -57,7 +60,7 @@ export class WaitingRequests {
     return taken;
   }
 
-  /** Takes the oldest ones. */
+  /** Removes and returns the oldest reads. */
   takeReads(maxCount = Infinity): WaitingRead[] {
     return this.#reads.splice(0, maxCount);
   }

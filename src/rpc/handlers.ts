@@ -17,7 +17,7 @@ export const CANCELLED: CallStatus = {
   code: Status.CANCELLED,
   message: 'the caller has cancelled the call',
 };
-/** etcd defines RESOURCE_EXHAUSTED for it, but this is what it sends. */
+/** etcd defines this error with the code RESOURCE_EXHAUSTED, but actually sends UNKNOWN. */
 export const TOO_MANY_REQUESTS: CallStatus = {
   code: Status.UNKNOWN,
   message: EtcdError.tooManyRequests,
@@ -27,26 +27,36 @@ export const TOO_MANY_REQUESTS: CallStatus = {
 export interface Credentials {
   readonly user: string;
   /**
-   * The revision of users and roles when the user was authenticated. After a change of users and
-   * roles the command is rejected. Null: the current revision when the request is proposed.
+   * The revision of users and roles at the time when the user was authenticated. If users or roles
+   * have changed since then, the command is rejected. Null stands for the current revision at the
+   * time when the request is proposed.
    */
   readonly revision: number | null;
-  /** Whether the token has lost its validity since. For tokens that carry no revision. */
+  /**
+   * Whether the token has become invalid since the user was authenticated. Used for tokens that
+   * carry no revision.
+   */
   readonly isRevoked?: () => boolean;
 }
 
-/** What a call may take of the memory and the time of a member. */
+/** A call's share of the member's memory and time. */
 export interface CallBudget {
-  /** Owners take turns, and the one that holds most is refused first. */
+  /**
+   * The owner that the call is charged to. Owners take turns, and the owner that holds the most
+   * memory is refused first.
+   */
   readonly owner: Owner;
-  /** The caller has gone away. Its callback need not be called. */
+  /**
+   * Whether the caller has cancelled the call or disconnected. If so, its callback need not be
+   * called.
+   */
   readonly isCancelled: boolean;
-  /** False: the client holds too much already, and gets no further watch. */
+  /** False if the client already holds too much memory, and so may not create another watch. */
   readonly mayGrow: boolean;
   /**
    * Reports that the caller has valid credentials. Until then its connection gets little memory.
    *
-   * @param user empty if it needs none
+   * @param user empty if no credentials are required
    */
   onAuthenticated(user: string): void;
   /**
@@ -56,11 +66,12 @@ export interface CallBudget {
   charge(bytes: number): void;
   /** Whether a response of this size may be returned now. */
   hasRoom(bytes: number): boolean;
-  /** Calls `run` later, when there may be room again, unless the caller has gone away. */
+  /** Calls `run` later, when there may be room again, unless the call has been cancelled. */
   whenRoom(run: () => void): void;
   /**
-   * Returns a callback that passes its argument on. If the call is cancelled first, `callback` gets
-   * undefined at once, and does not stay in memory. For one wait at a time.
+   * Returns a function that passes its argument to `callback`. If the call is cancelled first,
+   * `callback` is called at once with undefined, and is then released. Supports only one wait at a
+   * time.
    */
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
 }
@@ -77,13 +88,19 @@ export const MEMBER_BUDGET: CallBudget = {
   untilCancelled: (callback) => callback,
 };
 
-/** What the member notes in a call, to explain it if it turns out to be slow. */
+/** The progress that the member records on a call, to explain it if it turns out to be slow. */
 export interface RequestProgress {
-  /** The index of its write in the log. Infinity: the write has none yet. */
+  /** The log index of the call's write, or Infinity if the write has no index yet. */
   logIndex?: number | undefined;
-  /** When (clock, ms) the leader of its read was confirmed. 0: not needed. Infinity: not yet. */
+  /**
+   * When (clock, ms) the leader was confirmed for the call's read. It is 0 if no confirmation was
+   * needed, and Infinity while the confirmation is pending.
+   */
   confirmedAt?: number | undefined;
-  /** When the entries that its read had to wait for were applied. Infinity: not yet. */
+  /**
+   * When the entries that the call's read had to wait for were applied, or Infinity if they are not
+   * applied yet.
+   */
   appliedAt?: number | undefined;
 }
 
@@ -95,7 +112,7 @@ export interface CallContext extends RequestProgress {
   metadata(key: string): string | undefined;
   /** Common name of the client's verified certificate; null without one. */
   readonly peerCommonName: string | null;
-  /** The verified certificate of a member, on the port for members. */
+  /** The verified certificate of a member, on the peer port. */
   readonly peerCertificate?: PeerCertificate | null;
   /**
    * Where the call comes from: `10.0.0.7:51234`, `@` over a unix socket, `local` for callers in
@@ -104,12 +121,15 @@ export interface CallContext extends RequestProgress {
   readonly peerAddress: string;
   /** Milliseconds until the deadline; Infinity without one. */
   readonly remainingMs: number;
-  /** How long the member has been behind with reading the connection. Not positive: it is not. */
+  /**
+   * How long the member has been lagging behind in reading the connection. Zero or negative if it
+   * is not lagging.
+   */
   readonly backlogMs?: number;
   /**
-   * The authenticated user; null: not authenticated. The authorize interceptor sets it while
-   * authentication is enabled, for a stream with each message. Calls inside the process have it
-   * from the start.
+   * The authenticated user, or null if the caller is not authenticated. While authentication is
+   * enabled, the authorize interceptor sets it, and does so again for each message of a stream.
+   * In-process calls have it from the start.
    */
   caller?: Credentials | null;
   readonly budget: CallBudget;
@@ -140,23 +160,23 @@ export interface UnaryContext extends CallContext {
 export type UnaryReply = (failure: CallStatus | null, response?: Uint8Array) => void;
 
 /**
- * Handles encoded requests, with a callback, since the hot methods use it. For other methods see
- * api/services/handler.ts.
+ * Handles an encoded request. It takes a callback instead of returning a promise because the hot
+ * methods use it. For other methods, see api/services/handler.ts.
  */
 export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: UnaryReply) => void;
 
 /** The server side of a stream. */
 export interface ServerStream {
   /**
-   * Sends the message in any case. False: the client is slow, and the caller should wait for
-   * `onDrain` if it can.
+   * Always sends or queues the message. Returns false if the client is slow, in which case the
+   * caller should wait for `onDrain` if it can.
    */
   send(message: Uint8Array): boolean;
   /** Whether a message of this size may be built now. If not, `onDrain` follows. */
   hasRoom(bytes: number): boolean;
   /**
-   * Sets the listener that is called when, after `send` or `hasRoom` has returned false, there is
-   * room again.
+   * Sets the listener that is called when there is room again after `send` or `hasRoom` returned
+   * false.
    */
   onDrain(listener: () => void): void;
   end(status: CallStatus | null): void;

@@ -2,7 +2,7 @@ import type { CallStatus } from './handlers.js';
 import { Status } from './status.js';
 
 /**
- * What a message may be larger than `--max-request-bytes`. That limit applies later, to what enters
+ * How far a message may exceed `--max-request-bytes`. That limit is applied later, to what enters
  * the log, and has a clearer error.
  */
 const MESSAGE_OVERHEAD_BYTES = 512 * 1024;

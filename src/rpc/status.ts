@@ -64,5 +64,8 @@ export const EtcdError = {
   noRootRole: 'etcdserver: root user does not have root role',
 } as const;
 
-/** The text of a write that was not executed, because of `raftkv snapshot restore`. */
+/**
+ * The error text for a write that was not executed because `raftkv snapshot restore` is in
+ * progress.
+ */
 export const RESTORING = 'raftkv: a backup is being restored, try again later';

@@ -18,7 +18,9 @@ const TWO_TO_32 = 2 ** 32;
  * each takes two levels.
  */
 const MAX_DEPTH = 512;
-/** More than fit into memory, and a small integer for V8. */
+/**
+ * The default item limit. It is more items than fit into memory, but still a small integer for V8.
+ */
 const ANY_ITEMS = 2 ** 30 - 1;
 
 /** The bytes are not a valid message. The error text is the same as in etcd. */
@@ -60,7 +62,10 @@ export class WireReader {
     return this.#position;
   }
 
-  /** Codecs call this before each item, so it also counts them. */
+  /**
+   * Whether the current message has ended. Codecs call this before each item, so it also counts the
+   * items.
+   */
   atEnd(): boolean {
     if (--this.#itemsLeft < 0) throw malformed('proto: the message has too many fields');
     return this.#position >= this.#end;
@@ -366,7 +371,7 @@ export class WireWriter {
     return this.int53(field, value === undefined ? undefined : Number(value), isPresent);
   }
 
-  /** @param value an array of parts is joined */
+  /** @param value the bytes, or an array of parts that are concatenated */
   bytes(
     field: number,
     value: Uint8Array | readonly Uint8Array[] | undefined,
@@ -390,7 +395,10 @@ export class WireWriter {
     return value === undefined ? this : this.bytes(field, Buffer.from(value, 'utf8'), isPresent);
   }
 
-  /** Writes a length-delimited field, even if it is empty. @param parts are joined */
+  /**
+   * Writes a length-delimited field, even if it is empty.
+   * @param parts concatenated to form the content
+   */
   content(field: number, ...parts: readonly Uint8Array[]): this {
     return this.#content(field, parts);
   }
@@ -473,7 +481,7 @@ export class WireWriter {
   #reserve(size: number): void {
     const needed = this.#position + size;
     if (needed <= this.#bytes.length) return;
-    // With room to spare, so that a small field after a large one does not copy that again.
+    // Allocate spare room, so that a small field after a large one does not cause another copy.
     const larger = Buffer.allocUnsafe(Math.max(needed + SPARE_BYTES, this.#bytes.length * 2));
     this.#bytes.copy(larger, 0, 0, this.#position);
     this.#bytes = larger;

@@ -9,7 +9,10 @@ import { type HostPort, isLoopback, withHost } from '../config/urls.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { onAbort } from '../lib/on-abort.js';
 
-/** How long discovery waits for one name. The other names must not wait for a silent one. */
+/**
+ * How long discovery waits for one name. A name that DNS does not answer for must not delay the
+ * other names.
+ */
 const NAME_WAIT_MS = 1_000;
 
 /** The result of the last lookup of each name. It is used while the next lookup is slow. */
@@ -22,8 +25,8 @@ export interface Discovered extends HostPort {
 }
 
 /**
- * Resolves each entry to all its addresses. A name without an address stays as it is: it stands for
- * a replica that does not answer.
+ * Resolves each entry to all its addresses. A name without an address is kept unresolved, because
+ * it stands for a replica that does not answer.
  *
  * @param entries returns `host:port` or URLs
  * @param own the peer URL that this replica listens on
@@ -89,8 +92,8 @@ async function addressesOf(
 }
 
 /**
- * The address at which the other replicas reach this machine: the one from which it reaches them,
- * or else its only one. Null if that cannot be known yet.
+ * The address at which the other replicas reach this machine: the source address of its route to
+ * them, or else its only address. Null if that cannot be known yet.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);

@@ -13,7 +13,7 @@ import { SET_ASIDE, setAside } from '../storage/set-aside.js';
 
 /**
  * The ids with which a member will start: from its data directory or, without data, from the
- * configuration. Null for a replica without data: it gets its ids when it joins.
+ * configuration. Null for a replica without data, because it gets its ids when it joins.
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(
@@ -38,7 +38,8 @@ export async function identityAtStart(
  */
 export async function checkBeforeStart(config: ServerConfig): Promise<void> {
   await identityAtStart(config).catch((thrown: unknown) => {
-    // The check of the directory has a better message for wrong permissions, or the start fails.
+    // For wrong permissions, the later check of the directory has a better message. Other storage
+    // errors make the start fail later.
     if (thrown instanceof StorageError) return;
     if (config.selfManagement === null || !(thrown instanceof DamageError)) throw thrown;
   });
@@ -65,7 +66,7 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
     },
     discard: () => setAside(config, false),
     async archive(suffix) {
-      // The data directory goes last, because it shows that something is left to do.
+      // The data directory is renamed last, because its `set-aside` folder shows that work remains.
       for (const directory of [walDir ?? dataDir, dataDir]) {
         if (!existsSync(join(directory, SET_ASIDE))) continue;
         await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));

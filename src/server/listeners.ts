@@ -39,7 +39,7 @@ export interface ClientListeners {
   readonly clientUrls: readonly string[];
   /** Empty unless `--listen-client-http-urls` is set. */
   readonly httpUrls: readonly string[];
-  /** The metrics of the member without those of the process, also if it has no port. */
+  /** The member's metrics without the process metrics, available even if the member has no port. */
   readonly metrics: () => Promise<string>;
   /** Closes the client connections, so that clients use another member. Metrics stay available. */
   readonly disconnectClients: () => Promise<unknown>;
@@ -153,7 +153,7 @@ export async function requireFreePorts(config: ServerConfig, signal?: AbortSigna
 
 /** Replaces port 0 by a free port, in URLs to listen on and in the advertised client URLs. */
 export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfig> {
-  // Client URLs with the same host share a port: they differ only in their scheme.
+  // Client URLs with the same host share a port, because they differ only in their scheme.
   const portOfHost = new Map<string, number>();
   const listenClientUrls: HostPort[] = [];
   for (const at of config.listenClientUrls) {
@@ -201,7 +201,10 @@ export function requireDescriptors(): void {
   );
 }
 
-/** Limits connections by file descriptors, and by the heap: an idle one is not in the budget. */
+/**
+ * Limits connections by file descriptors and by heap size, because idle connections are not charged
+ * to the memory budget.
+ */
 export function connectionLimits(): ConnectionLimits {
   const limits = connectionLimitsOfProcess();
   return { ...limits, clients: Math.min(limits.clients, heapLimits().connections) };

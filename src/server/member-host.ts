@@ -37,17 +37,17 @@ export interface Served {
   /** The services for clients, for callers in this process. */
   readonly tables: readonly ServiceTable[];
   readonly budget: MemoryBudget;
-  /** URLs with the actual ports. Empty without listeners of the kind. */
+  /** URLs with the actual ports. A list is empty if there is no listener of its kind. */
   readonly clientUrls: readonly string[];
   readonly httpUrls: readonly string[];
   readonly peerUrls: readonly string[];
   /**
    * Resolves when the member has published its name and client URLs, and has applied all entries
-   * that were committed before. In a self-managed cluster it also has the vote that it is due.
-   * Never resolves after `stop`.
+   * that were committed before. In a self-managed cluster it also waits until the member has been
+   * promoted, if the member should be a voter. Never resolves after `stop`.
    */
   readonly ready: Promise<void>;
-  /** The metrics of the member without those of the process, in the text format of Prometheus. */
+  /** The member's metrics without the process metrics, in the Prometheus text format. */
   readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
   readonly reaches: (peer: MemberId) => boolean;
@@ -157,11 +157,14 @@ function checkingUrls(answers: JoinHandler): JoinHandler {
   };
 }
 
-/** In a self-managed cluster, learners come and go with each deploy. An absent voter matters. */
+/**
+ * Whether a peer's absence is expected. In a self-managed cluster, learners come and go with each
+ * deploy, but an absent voter is a problem.
+ */
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();
   const record = members.find(({ id }) => id === peer);
-  // Its addition is not applied yet.
+  // The peer's addition is not applied yet.
   if (!record) return members.some(({ management }) => management);
   const { isLearner, management, incarnation } = record;
   return isLearner && !!management && (management.isStopping || !incarnation);
@@ -214,7 +217,7 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptio
       maxLogBytes: scaled(defaultRaftOptions.maxLogBytes),
       maxUncommittedBytes: scaled(defaultRaftOptions.maxUncommittedBytes),
       heartbeatIntervalMs: config.heartbeatIntervalMs,
-      // As seldom as possible, because each check wakes up an idle process.
+      // Poll as rarely as possible, because each check wakes up an idle process.
       pollIntervalMs: Math.min(
         TICK_MS,
         Math.max(defaultRaftOptions.pollIntervalMs, config.heartbeatIntervalMs),

@@ -26,7 +26,7 @@ const NO_ADDRESS =
 
 /** How a process finds the others, and calls them outside of consensus. */
 export class PeerNetwork implements Network {
-  /** Replaced if only the data of the member show that its peers use TLS. */
+  /** Replaced when only the member's stored data show that its peers use TLS. */
   tls: PortTls | null;
   readonly #ask: typeof askReplica;
   #discovered: readonly Discovered[] = [];
@@ -101,7 +101,7 @@ export class PeerNetwork implements Network {
 
   async #awaitAddress(waiting: Waiting, signal: AbortSignal): Promise<string> {
     for (;;) {
-      // The surveys that follow report an error of discovery.
+      // Discovery errors are ignored here, because the surveys that follow report them.
       const address = await ownAddress(await this.#find(signal).catch(() => []));
       signal.throwIfAborted();
       if (address !== null) return address;

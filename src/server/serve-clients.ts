@@ -69,7 +69,8 @@ export async function serveClients(startup: Startup, running: Running) {
     (close) => resources.add(close),
   );
   resources.add(() => backups?.stop());
-  // A cluster that returns from an earlier backup would have no users.
+  // Backups start only after root exists, because a cluster restored from an earlier backup would
+  // have no users.
   void hasRoot.then(() => backups?.start());
   onAbort(stopping, () => services.health.setServing(false));
   onAbort(failed, () => {

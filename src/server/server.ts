@@ -23,11 +23,11 @@ import { PeerNetwork } from './network.js';
 import { readKeys, type ServerHooks, type Startup } from './startup.js';
 import { Waiting } from './waiting.js';
 
-/** The current member of a process. The daemon and embedded nodes use the same. */
+/** The current member of a process. The daemon and embedded nodes both use this interface. */
 export interface Server extends Served {
   /**
-   * Hands leadership and vote over, waits up to `--shutdown-grace` for requests in progress, and
-   * closes the data directory. Can be called several times.
+   * Shuts down gracefully: hands over leadership and vote, waits up to `--shutdown-grace` for
+   * requests in progress, and closes the data directory. Can be called several times.
    */
   stop(): Promise<void>;
 }
@@ -45,7 +45,8 @@ export async function startServer(
   const config = await chooseFreePorts(given);
   const ports = { ...(await readKeys(config, logger)), config, logger };
   hooks.onKeysRead?.();
-  // Wrong options and ports must fail before the identity is stored: it depends on the peer URLs.
+  // Wrong options and ports must fail before the identity is stored, because it depends on the peer
+  // URLs.
   const { backups, backupKeyFile } = config;
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   await requireFreePorts(config, hooks.signal);

@@ -19,7 +19,7 @@ export interface ServerHooks {
    * any more.
    */
   readonly onFailure: (error: Error) => void;
-  /** Called after each change that a self-managed cluster makes by itself. Must not throw. */
+  /** Called after each change that a self-managed cluster makes automatically. Must not throw. */
   readonly onMembershipChange?: ((change: MembershipChange) => void) | undefined;
   /** Called when a starting member has read its keys. */
   readonly onKeysRead?: () => void;
@@ -48,7 +48,7 @@ export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readKeys
   readonly network: PeerNetwork;
 }
 
-/** Read once, even if a replica joins again, because they may come from pipes. */
+/** The keys are read only once, even if a replica joins again, because they may come from pipes. */
 export async function readKeys(config: ServerConfig, logger: Logger) {
   return {
     secret: await openPeerSecret(config, logger.child(TRANSPORT)),

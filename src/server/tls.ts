@@ -35,8 +35,8 @@ export async function openPeerTls(
 }
 
 /**
- * The certificates that new connections use, each once. Those of automatic TLS are left out: nobody
- * verifies them, so their end has no effect.
+ * The certificates that new connections use, without duplicates. Automatic TLS certificates are
+ * omitted, because they are never verified and so their expiry has no effect.
  */
 export async function certificatesInUse(
   ports: readonly (PortTls | null)[],

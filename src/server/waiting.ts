@@ -12,7 +12,9 @@ import type { PortTls } from '../tls/port-tls.js';
 import { type PeerServer, startJoiningMemberServer } from '../transport/server.js';
 import { connectionLimits, httpAccess } from './listeners.js';
 
-/** The reason to wait is first logged after this time, and then in this interval. */
+/**
+ * The reason for waiting is first logged after FIRST_REPORT_MS, and then every REPORT_INTERVAL_MS.
+ */
 const FIRST_REPORT_MS = 2_000;
 const REPORT_INTERVAL_MS = 10_000;
 const STARTING = 'the member is starting';
@@ -27,8 +29,8 @@ export interface Ports {
 }
 
 /**
- * The ports of a process that is no member yet, and why it waits. The ports for clients speak no
- * gRPC, so that clients choose another endpoint. Each `open` may be repeated, and throws
+ * The ports of a process that is not a member yet, and the reason why it waits. The client ports do
+ * not speak gRPC, so that clients choose another endpoint. Each `open` may be repeated, and throws
  * ListenError.
  */
 export class Waiting implements WaitingPorts {

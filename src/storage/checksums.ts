@@ -4,9 +4,9 @@ import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';
 
 /*
- * LevelDB does not compare its own checksums when it reads a table. So a value is stored with the
- * CRC-32 of its key and itself behind it (4 bytes, big-endian). Entries of the log have their
- * checksums already: raft/entry-codec.ts.
+ * LevelDB does not verify its own checksums when it reads a table. Each value is therefore followed
+ * by a CRC-32 of the key and the value (4 bytes, big-endian). Log entries already have their own
+ * checksums (see raft/entry-codec.ts).
  */
 const CHECKSUM_BYTES = 4;
 
@@ -26,8 +26,8 @@ export function unseal(sealed: Buffer, keyChecksum = 0): Buffer | null {
 }
 
 /**
- * Replaces a small file of the data directory. Its last field is the checksum of the others. Ids
- * must have names that end with `Id`.
+ * Replaces a small JSON file in the data directory. The last field of the file is a checksum of the
+ * other fields. Fields that hold ids must have names that end with `Id`.
  */
 export function writeJsonFile(disk: Disk, name: string, fields: object): Promise<void> {
   const json = JSON.stringify(fields, (_field, value: unknown) =>

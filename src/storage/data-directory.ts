@@ -29,7 +29,7 @@ export async function hasData(path: string): Promise<boolean> {
 }
 
 /**
- * Checks that a data directory with data finds a log in `walDir`.
+ * Checks that `walDir` contains a log if the data directory has data.
  *
  * @throws LogElsewhereError, DamageError
  */

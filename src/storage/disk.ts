@@ -1,10 +1,10 @@
 /**
- * The database with term, vote and log. A compaction of the log replaces it with a new one, so two
- * names take turns.
+ * The names of the database that holds the term, the vote and the log. A log compaction replaces
+ * the database with a new one, so two names are used alternately.
  */
 export const RAFT_DATABASES = ['raft', 'raft-1'] as const;
 export type RaftDatabase = (typeof RAFT_DATABASES)[number];
-/** That of a new member. */
+/** The name of a new member's Raft database. */
 export const FIRST_RAFT_DATABASE: RaftDatabase = RAFT_DATABASES[0];
 
 export function isRaftDatabase(name: string): name is RaftDatabase {
@@ -16,8 +16,8 @@ export function otherRaftDatabase(name: RaftDatabase): RaftDatabase {
 }
 
 /**
- * The database with the key space. A snapshot is written to that of the next generation, so two
- * names take turns.
+ * The name of the database that holds the key space. A snapshot is written to the database of the
+ * next generation, so two names are used alternately.
  */
 export function kvDatabase(generation: number): string {
   return `kv-${generation % 2}`;
@@ -29,7 +29,7 @@ export const DATABASES = [...KV_DATABASES, ...RAFT_DATABASES];
 /** See Database.compact. */
 export const PART_BYTES = 16 * 1024 * 1024;
 
-/** A file that says that damage was found in a database. It is removed with the database. */
+/** The file that records that damage was found in a database. It is removed with the database. */
 export function damageFile(database: string): string {
   return `${database}/DAMAGED`;
 }
@@ -47,18 +47,17 @@ export interface ScanRange {
 }
 
 /**
- * One LevelDB, or the simulator's model of one.
- *
- * A crash leaves all completed writes, and all or nothing of the one under way. A damaged database
- * may lack any write without an error: its user has to detect that.
+ * One LevelDB database, or the simulator's model of one. A crash preserves all completed writes,
+ * and either all or none of the write in flight. A damaged database may lose any write without
+ * reporting an error, so the caller has to detect that.
  */
 export interface Database {
   /** Synchronous. The value is a copy that the caller may keep. */
   get(key: Buffer): Buffer | undefined;
   /**
-   * Atomic, and in call order. The write is on disk when it resolves. After one write has failed,
-   * all later ones fail: after a failed sync it is unknown what the disk contains. `operations` is
-   * read once.
+   * Writes atomically and in call order. The write is on disk when the promise resolves. After one
+   * write has failed, all later ones fail, because the contents of the disk are unknown after a
+   * failed sync. `operations` is iterated once.
    */
   write(operations: Iterable<BatchOperation>): Promise<void>;
   /** A consistent view that does not show later writes. */
@@ -75,12 +74,12 @@ export interface Database {
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
   bytesToCompact(): number;
-  /** Waits for writes under way. Also closes open views. */
+  /** Waits for writes in flight. Also closes open views. */
   close(): Promise<void>;
 }
 
 export interface DatabaseView {
-  /** Synchronous, as Database.get, but of the moment the view was taken. */
+  /** Like Database.get, but reads the data as they were when the view was taken. */
   get(key: Buffer): Buffer | undefined;
   /** Pages of pairs in key order. */
   pages(range: ScanRange): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
@@ -92,19 +91,18 @@ export interface UnreadableEnd {
   readonly path: string;
   readonly offset: number;
   readonly sizeBytes: number;
-  /** The bytes of the batches before `offset`, and from it on. See `findValues`. */
+  /** The bytes of the batches before `offset`, and the bytes from `offset` on. See `findValues`. */
   readonly before: Buffer;
   readonly after: Buffer;
 }
 
 /**
- * The data directory of one member: databases and small files, by name.
- *
- * A crash may leave a database that cannot be opened, only removed: after `remove`, and between its
- * creation and its first write.
+ * The data directory of one member, which holds databases and small files by name. A crash may
+ * leave a database that can only be removed, not opened. This can happen after `remove`, and
+ * between the creation of a database and its first write.
  */
 export interface Disk {
-  /** For messages. */
+  /** The path of the directory, for use in messages. */
   readonly path: string;
   /** Path of a database, for messages. */
   locationOf(name: string): string;
@@ -113,14 +111,20 @@ export interface Disk {
    * or unreadable.
    */
   open(name: string, options: { readonly create: boolean }): Promise<Database>;
-  /** What `open` would discard without an error. The database must be closed. Changes nothing. */
+  /**
+   * Returns the data that `open` would silently discard. The database must be closed. Changes
+   * nothing.
+   */
   unreadableEnds(name: string): Promise<UnreadableEnd[]>;
   exists(name: string): Promise<boolean>;
   /** Removes a closed database with its `damageFile`, if it exists. */
   remove(name: string): Promise<void>;
-  /** null when there is none. */
+  /** Returns null if the file does not exist. */
   readFile(name: string): Promise<Buffer | null>;
-  /** Replaces the file as a whole, durably: new file, sync, rename, sync of the directory. */
+  /**
+   * Replaces the file atomically and durably. It writes a new file, syncs it, renames it, and syncs
+   * the directory.
+   */
   writeFile(name: string, content: Buffer): Promise<void>;
   /** Approximate bytes that a database takes on disk. */
   sizeOf(name: string): Promise<number>;

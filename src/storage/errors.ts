@@ -1,8 +1,8 @@
 import { RaftkvError } from '../lib/errors.js';
 
 /**
- * Data on disk are damaged or missing. The member must not start: it may have lost votes and
- * acknowledged entries.
+ * Data on disk are damaged or missing. The member must not start, because it may have lost votes
+ * and acknowledged entries.
  */
 export class DamageError extends RaftkvError {
   readonly code = 'STORAGE_DAMAGE';

@@ -14,7 +14,7 @@ export async function namesIn(directory: string): Promise<string[]> {
   return (await readdir(directory).catch(nullIfMissing)) ?? [];
 }
 
-/** Removes a file or a directory with all in it, durably. */
+/** Durably removes a file, or a directory with all its contents. */
 export async function removeDurably(path: string): Promise<void> {
   await rm(path, { recursive: true, force: true });
   await syncFile(dirname(path));
@@ -26,7 +26,7 @@ export async function freeBytesAt(path: string): Promise<number> {
   return bavail * bsize;
 }
 
-/** For `catch`: null instead of the error ENOENT. */
+/** A `catch` handler that returns null for ENOENT and rethrows other errors. */
 export function nullIfMissing(thrown: unknown): null {
   if (errorCode(thrown) === 'ENOENT') return null;
   throw thrown;
@@ -42,8 +42,8 @@ const POLL_MS = 1_000;
 const POLLS_PER_LOG_LINE = 60;
 
 /**
- * Resolves when the disk has enough free space to start. So a member that has stopped because of a
- * full disk, and is restarted automatically, continues when there is space again. Rejects with the
+ * Resolves when the disk has enough free space to start. This lets a member that stopped because of
+ * a full disk, and was restarted automatically, continue once space is available. Rejects with the
  * reason of `signal`.
  *
  * @param makeRoom called before each wait, until it resolves to true

@@ -6,10 +6,10 @@ import { removeObsoleteFiles } from './leveldb/manifest.js';
 import { RaftStoreOnDisk } from './raft-store.js';
 
 /**
- * Removes what an earlier process has left in a data directory and no start needs: obsolete files
- * of LevelDB, a snapshot that was not installed, and the unused database of the log. Opening the
- * databases does the same, but needs free space. Resolves to false if the disk is too full for a
- * part of the work.
+ * Removes files that an earlier process left in a data directory and that the member does not need:
+ * obsolete files of LevelDB, a snapshot that was not installed, and the unused log database.
+ * Opening the databases does the same, but needs free space. Resolves to false if the disk is too
+ * full for a part of the work.
  *
  * @throws DirectoryLockedError, DamageError
  */
@@ -22,7 +22,7 @@ export async function removeGarbage(
   const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
   let directory = await lock();
   if (directory === null) {
-    // The lock needs a few blocks.
+    // Taking the lock needs a few free disk blocks.
     for (const name of DATABASES) await disk.removeMessages(name);
     directory = await lock();
   }
@@ -31,7 +31,8 @@ export async function removeGarbage(
     for (const name of DATABASES) await removeObsoleteFiles(disk.locationOf(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;
-    // The log removes its unused database, and only the log knows which key space is in use.
+    // Opening the log removes its unused database. The log is also the only record of which key
+    // space is in use.
     const store = await RaftStoreOnDisk.open(disk, logger).catch(nullIfFull);
     if (store === null) return false;
     await store.close();

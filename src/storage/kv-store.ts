@@ -11,15 +11,16 @@ import {
 import { DamageError } from './errors.js';
 
 /*
- * A key of the database is one byte, the position of its table in TABLES plus one, and the key
- * within the table. Every value has a checksum, which reveals changed bytes.
+ * A database key consists of one byte, which is the position of its table in TABLES plus one,
+ * followed by the key within the table.
  *
- * LevelDB also skips damaged batches and blocks without an error. Then records are missing, or
- * older ones are back. So every batch contains a sum over the records of each table (4 bytes each,
- * big-endian), and every scan compares it with what it has read.
+ * Every value has a checksum, which reveals changed bytes. However, LevelDB also silently skips
+ * damaged batches and blocks, so records can go missing or older ones can reappear. Every batch
+ * therefore contains a sum over the records of each table (4 bytes each, big-endian), and every
+ * scan compares that sum with what it has read.
  *
- * Everything else follows the newest revisions. So a new file of LevelDB does not overlap those
- * with older revisions, and LevelDB need not rewrite them.
+ * All other tables sort after the newest revisions. A new LevelDB file therefore does not overlap
+ * the files with older revisions, and LevelDB does not have to rewrite them.
  */
 export const TABLES: readonly Table[] = [
   'revision',
@@ -39,7 +40,7 @@ function withAllSums(sums: Buffer): Buffer {
   return Buffer.concat([sums], TABLES.length * SUM_BYTES);
 }
 
-/** The values of such a table never change. */
+/** Whether the values in this table never change after they are written. */
 function isAppendOnly(table: Table): boolean {
   return table === 'revision' || table === 'upload';
 }
@@ -93,7 +94,7 @@ class KvReader<Source extends Database | DatabaseView> {
   }
 }
 
-/** The store at one moment. */
+/** A point-in-time view of the store. */
 export class KvView extends KvReader<DatabaseView> {
   async *scan(table: Table): AsyncIterable<(readonly [Buffer, Buffer])[]> {
     const position = TABLES.indexOf(table);
@@ -123,7 +124,7 @@ export class KvView extends KvReader<DatabaseView> {
 export interface RevisionPart {
   readonly from: Revision;
   readonly to: Revision;
-  /** Their size in the files, including removed ones. */
+  /** The size of these revisions in the database files, including removed revisions. */
   readonly fileBytes: number;
   /** See Database.compact. */
   readonly compact: () => Promise<void>;
@@ -161,8 +162,8 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   }
 
   /**
-   * One at a time, because each reads what the last one has written. After a write has failed, all
-   * later ones fail.
+   * Writes run one at a time, because each reads what the previous one wrote. After a write has
+   * failed, all later ones fail.
    */
   write(writes: Iterable<KvWrite>): Promise<void> {
     return (this.#lastWrite = this.#lastWrite.then(() =>
@@ -194,7 +195,10 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     return this.source.bytesToCompact();
   }
 
-  /** Divides the revisions through `last` into parts. Measures each when the caller asks for it. */
+  /**
+   * Divides the revisions up to and including `last` into parts. Each part is measured when the
+   * caller asks for it.
+   */
   async *revisionParts(last: number): AsyncIterable<RevisionPart> {
     const end = BigInt(last + 1) << 32n;
     for (let from = 0n; from < end;) {
@@ -210,7 +214,10 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     }
   }
 
-  /** Searches for an end that gives the part between half of PART_BYTES and all of it. */
+  /**
+   * Searches for an end position that makes the part at least half of PART_BYTES and at most
+   * PART_BYTES in size.
+   */
   async #endOfPart(from: bigint, end: bigint): Promise<{ to: bigint; fileBytes: number }> {
     for (let low = from, high = end, to = end; ; to = (low + high + 1n) / 2n) {
       const fileBytes = await this.source.sizeOf({ gte: boundAt(from), lt: boundAt(to) });
@@ -228,9 +235,9 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     });
   }
 
-  /** Waits for writes under way. */
+  /** Waits for writes in flight. */
   async close(): Promise<void> {
-    await this.#lastWrite.catch(() => undefined); // its caller has the error
+    await this.#lastWrite.catch(() => undefined); // the caller of write() gets the error
     await this.source.close();
   }
 

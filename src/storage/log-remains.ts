@@ -7,13 +7,14 @@ import { chunksAfter } from './raft-chunks.js';
 import { readCheckpoint, readState } from './raft-store.js';
 
 /**
- * Reads what is readable of a log that may be damaged. Opening it discards the rest, so use a copy.
+ * Reads the readable part of a log that may be damaged. Opening the log discards the rest, so use
+ * this class on a copy.
  */
 export class LogRemains {
   private constructor(
     private readonly database: Database,
     readonly state: LogState,
-    /** Writes after `state` may be lost. */
+    /** Whether writes after `state` may have been lost. */
     readonly hasLostWrites: boolean,
   ) {}
 
@@ -47,7 +48,7 @@ export class LogRemains {
         }
       }
     } catch (thrown) {
-      // The caller sees from `state.lastIndex` what is missing.
+      // The caller can tell from `state.lastIndex` which entries are missing.
       if (!(thrown instanceof CorruptRecordError || thrown instanceof DamageError)) throw thrown;
     }
     return found;

@@ -7,31 +7,36 @@ import { DamageError, earlierFormat, IncompleteRestoreError, NewerFormatError } 
 import { KvStoreOnDisk } from './kv-store.js';
 import { type KnownMember, RaftStoreOnDisk } from './raft-store.js';
 
-/** Says whose data directory this is. */
+/** The file that records which member owns the data directory. */
 export const MEMBER_FILE = 'member.meta';
 
 /**
- * Format of the whole data directory. Every later release must read it: docs/decisions/0026 has the
- * rules for a new one.
+ * The format version of the whole data directory. Every later release must be able to read it.
+ * docs/decisions/0026 has the rules for introducing a new format.
  */
 const FORMAT = 4;
 
 export interface MemberMarker {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Both databases were created. Until then each start creates them again. */
+  /** True once both databases have been created. Until then, each start creates them again. */
   readonly created: boolean;
   /** A restore has begun, and is not complete. No member may start, not even a new one. */
   readonly restoring?: true;
   readonly forced?: ForcedMark;
 }
 
-/** The cluster was repaired with the data of this member, or of an earlier one of its replica. */
+/**
+ * Records that the cluster was repaired from the data of this member, or of an earlier member of
+ * the same replica.
+ */
 interface ForcedMark {
   readonly formerClusterId: bigint;
   /**
-   * `begun`: the ids are new, but the other members may not be removed yet. `done`:
-   * `--force-new-cluster` has no effect. `over`: it may be used again.
+   * The progress of the repair:
+   * - `begun`: the ids are new, but the other members might not have been removed yet.
+   * - `done`: `--force-new-cluster` has no effect.
+   * - `over`: `--force-new-cluster` may be used again.
    */
   readonly stage: 'begun' | 'done' | 'over';
 }
@@ -56,7 +61,8 @@ export async function hasIncompleteRestore(disk: MarkerDisk): Promise<boolean> {
 async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   const content = await readJsonFile<MemberMarker & { readonly format: number }>(disk, MEMBER_FILE);
   if (content === null) {
-    // Under its former name, the file must not make the directory look empty.
+    // Earlier builds used another file name. A directory with that file must not be mistaken for an
+    // empty one.
     if (await disk.readFile('member.json')) throw earlierFormat(disk.path);
     return null;
   }
@@ -74,23 +80,27 @@ export function writeMemberMarker(disk: Disk, marker: MemberMarker): Promise<voi
   return writeJsonFile(disk, MEMBER_FILE, { format: FORMAT, ...marker });
 }
 
-/** The first content of a new member. */
+/** The initial content of a new member. */
 export interface NewMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
   /** Where its log begins. */
   readonly snapshot: SnapshotMarker;
   readonly knownMembers: readonly KnownMember[];
-  /** Its data come from a backup. After a crash, only another restore may use the directory. */
+  /**
+   * Whether the data come from a backup. If so, only another restore may use the directory after a
+   * crash during its creation.
+   */
   readonly isRestored?: boolean;
   /**
-   * Writes the first data of the state machine. Its applied index is `snapshot.index` afterwards.
+   * Writes the initial data of the state machine. Afterwards, its applied index is
+   * `snapshot.index`.
    */
   fill(kv: KvStore): Promise<void>;
 }
 
 /**
- * Creates the databases of a member. After a crash meanwhile, the next call begins again.
+ * Creates the databases of a member. If a crash interrupts this, the next call starts over.
  *
  * @throws the errors of assertNoData
  */
@@ -107,7 +117,7 @@ export async function createMemberStore(disk: Disk, member: NewMember): Promise<
 }
 
 /**
- * Checks that createMemberStore would remove nothing but the rest of an interrupted call.
+ * Checks that createMemberStore would remove nothing except the leftovers of an interrupted call.
  *
  * @throws DamageError
  */

@@ -4,8 +4,8 @@ import type { LogEntry, LogIndex } from '../raft/messages.js';
 import type { BatchOperation, Database } from './disk.js';
 
 /**
- * A chunk is the records of consecutive entries. Its key is `e` and the last index (8 bytes,
- * big-endian).
+ * A chunk contains the records of consecutive entries. Its key is `e` followed by the last index (8
+ * bytes, big-endian).
  */
 const CHUNK_RANGE = { gte: Buffer.from('e'), lt: Buffer.from('f') };
 
@@ -19,14 +19,20 @@ export function chunkKey(lastIndex: LogIndex): Buffer {
 /** Maximum size of a chunk, unless it consists of a single larger entry. */
 const MAX_CHUNK_BYTES = 1024 * 1024;
 
-/** What the write of a chunk takes besides its records: keys, the state, and LevelDB's fields. */
+/**
+ * The bytes that writing a chunk needs in addition to its records: keys, the state, and LevelDB's
+ * fields.
+ */
 const WRITE_OVERHEAD_BYTES = 200;
 
 interface Chunk {
   readonly sizeBytes: number;
   readonly first: LogIndex;
   readonly last: LogIndex;
-  /** Of its last entry. Index and term of an entry determine all before it (§5.3). */
+  /**
+   * The checksum of the chunk's last entry. One entry is enough, because its index and term
+   * determine all earlier entries (§5.3).
+   */
   readonly checksum: number;
 }
 
@@ -39,16 +45,16 @@ interface Chunk {
  */
 export class RaftChunks {
   /**
-   * Of the checksums of all chunks, 32 bits. It reveals chunks that are missing, and replaced ones
-   * that are back.
+   * The 32-bit sum of the checksums of all chunks. It reveals chunks that are missing, and replaced
+   * chunks that have reappeared.
    */
   sum = 0;
   #database: Database;
-  /** In order and without a gap, as on disk after the next write. */
+  /** The chunks in order and without gaps, as they will be on disk after the next write. */
   readonly #chunks: Chunk[] = [];
   /** The next write replaces the log from this index on. Infinity: it replaces nothing. */
   #replaceFrom: LogIndex = Infinity;
-  /** Consecutive, from `#replaceFrom` on. */
+  /** The consecutive entries to write next, starting at `#replaceFrom`. */
   #staged: LogEntry[] = [];
   #operations: BatchOperation[] = [];
 
@@ -56,7 +62,7 @@ export class RaftChunks {
     this.#database = database;
   }
 
-  /** Reads all chunks. Called before all changes. @throws CorruptRecordError */
+  /** Reads all chunks. Must be called before any change. @throws CorruptRecordError */
   async load(): Promise<LogEntry[]> {
     const all: LogEntry[] = [];
     for await (const entries of chunksAfter(this.#database, 0)) {
@@ -75,7 +81,10 @@ export class RaftChunks {
     for (const entry of entries) this.#staged.push(entry);
   }
 
-  /** The bytes of the chunks that end at or before `index`, and of the others. */
+  /**
+   * Returns the total size of the chunks that end at or before `index`, and the total size of the
+   * remaining chunks.
+   */
   bytesAround(index: LogIndex): { readonly before: number; readonly after: number } {
     const bytes = { before: 0, after: 0 };
     for (const { last, sizeBytes } of this.#chunks) {
@@ -85,9 +94,9 @@ export class RaftChunks {
   }
 
   /**
-   * Continues in an empty database, with the chunks that end after `index`. All earlier operations
-   * must be written. Reads one chunk at a time, and yields the operation that copies it. `sum` is
-   * valid again after the last one.
+   * Switches to an empty database, and copies the chunks that end after `index` to it. All earlier
+   * operations must already be written. Reads one chunk at a time, and yields the operation that
+   * copies it. `sum` is valid again after the last one.
    *
    * @throws CorruptRecordError
    */

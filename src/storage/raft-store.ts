@@ -27,30 +27,33 @@ import { DamageError, earlierFormat, LogElsewhereError } from './errors.js';
 import { findValues } from './leveldb/write-ahead-log.js';
 import { RaftChunks } from './raft-chunks.js';
 
-/** The keys of LogState, KnownMembers and TermHistory. All other keys are those of chunks. */
+/** The keys of LogState, KnownMembers and TermHistory. All other keys belong to chunks. */
 export const STATE_KEY = Buffer.from('s');
 const MEMBERS_KEY = Buffer.from('m');
 const HISTORY_KEY = Buffer.from('t');
 
 /**
- * If its write-ahead log is missing or cut off, LevelDB silently goes back to an earlier state. So
- * this file in the data directory records how many writes the log has at least. It is replaced
- * before a change of term, vote, incarnation or generation is acknowledged, and when the store is
- * closed. For entries that would cost too much: docs/decisions/0003. It also names the database
- * that has the log.
+ * If its write-ahead log is missing or truncated, LevelDB silently reverts to an earlier state. To
+ * detect this, a file in the data directory records the minimum number of writes that the log must
+ * have. The file is replaced before a change of term, vote, incarnation or generation is
+ * acknowledged, and when the store is closed. Replacing it for every entry would cost too much
+ * (docs/decisions/0003). The file also names the database that holds the log.
  */
 export const CHECKPOINT_FILE = 'log.meta';
 interface Checkpoint extends Pick<LogState, 'serial' | 'writes'> {
   readonly database: RaftDatabase;
 }
 
-/** A compaction replaces the database if that frees at least so many bytes. */
+/** A compaction replaces the database if that frees at least this many bytes. */
 const MIN_FREED_BYTES = 4 * 1024 * 1024;
 
 /** Enough for a LogState with more than 100 members. */
 const MAX_STATE_BYTES = 1024;
 
-/** Entries of one write. Limits how long the first of them waits for the last. */
+/**
+ * The maximum size of the entries in one write. It limits how long the first entry waits for the
+ * last.
+ */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
 /** What a data directory records of the incarnations of its member. */
@@ -72,7 +75,7 @@ interface Write {
   readonly stage?: (operations: BatchOperation[]) => void;
   readonly sizeBytes?: number;
   readonly needsCheckpoint?: boolean;
-  /** An empty database, which has the log after this write. */
+  /** An empty database that takes over the log after this write. */
   readonly successor?: Database;
 }
 
@@ -86,28 +89,29 @@ interface Pending {
 }
 
 /**
- * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is under way
+ * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is in flight
  * share the next one: a synced batch with one chunk of entries and one state record (group commit).
  *
- * A compaction deletes no keys, because LevelDB would rewrite its files for that while writes wait.
- * It copies the few remaining entries to a new database, and removes the old one as a whole. So the
- * log rarely fills LevelDB's write buffer, and is written only once: docs/decisions/0028.
+ * A compaction deletes no keys, because LevelDB would then rewrite its files while writes wait.
+ * Instead, it copies the few remaining entries to a new database, and removes the old one as a
+ * whole. As a result, the log rarely fills LevelDB's write buffer, and is written only once
+ * (docs/decisions/0028).
  *
  * Invariant: changes reach the disk in the order of the calls, and none resolves before its batch
  * is synced. The checkpoint names a database with all changes that have resolved, and never counts
- * more writes than that has synced. After a write has failed, no later change succeeds.
+ * more writes than that database has synced. After a write has failed, no later change succeeds.
  */
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
   /**
-   * Includes changes that are not on disk yet. Copied for each change, so it lacks the fields that
-   * every entry changes.
+   * The state, including changes that are not on disk yet. It is copied on each change, so it omits
+   * the fields that change with every entry.
    */
   #state: RareState;
   #lastIndex: LogIndex;
   #writes: number;
   #checkpointWrites: number;
-  /** Bounded by consensus, which appends nothing when too many bytes are not committed. */
+  /** The queue is bounded because Raft stops appending when too many bytes are uncommitted. */
   #queue: Pending[] = [];
   #writing: Promise<void> | null = null;
   #replacing: Promise<void> | null = null;
@@ -172,7 +176,7 @@ export class RaftStoreOnDisk implements RaftStore {
     if (!(await disk.exists(name))) {
       throw new LogElsewhereError(disk.path, `${path} does not exist`);
     }
-    // First, because LevelDB deletes these files when it opens the database.
+    // This check comes first, because LevelDB deletes these files when it opens the database.
     for (const end of await disk.unreadableEnds(name)) {
       assertOnlyLastWrite(end, checkpoint.serial);
       logger.warn(
@@ -194,7 +198,8 @@ export class RaftStoreOnDisk implements RaftStore {
       const { members } = KnownMembers.decode(
         readRecord(path, database, MEMBERS_KEY, 'the members'),
       );
-      // A crash during a compaction leaves the old database, or the new one before it was used.
+      // A crash during a compaction can leave behind either the old database or a new one that was
+      // never used.
       await disk.remove(otherRaftDatabase(name));
       return new RaftStoreOnDisk(disk, name, database, minFreedBytes, state, members);
     } catch (thrown) {
@@ -279,7 +284,7 @@ export class RaftStoreOnDisk implements RaftStore {
       stage: (operations) => operations.push(historyOperation(marker)),
     });
     const { before, after } = this.#chunks.bytesAround(marker.index);
-    // It never copies more than it frees.
+    // A compaction never copies more bytes than it frees.
     if (this.#replacing || before < Math.max(this.minFreedBytes, after)) return saved;
     this.#replacing = saved
       .then(() => this.#replaceDatabase())
@@ -314,10 +319,10 @@ export class RaftStoreOnDisk implements RaftStore {
 
   /** Waits for all changes, then closes the database. */
   async close(): Promise<void> {
-    await this.#replacing?.catch(() => undefined); // its caller has the error
+    await this.#replacing?.catch(() => undefined); // the caller of compact() gets the error
     await this.#writing;
     await this.database.close();
-    // If the disk is full or has failed, the earlier checkpoint is still true.
+    // If the disk is full or has failed, the earlier checkpoint is still valid.
     if (this.#writes > this.#checkpointWrites) await this.#saveCheckpoint().catch(() => undefined);
   }
 
@@ -418,7 +423,7 @@ export class RaftStoreOnDisk implements RaftStore {
   /**
    * Both databases have the same log when the checkpoint changes from one to the other.
    *
-   * @param state the last one that was written
+   * @param state the last state that was written
    */
   async #moveTo(successor: Database, state: LogState): Promise<void> {
     await successor.write(this.#copyTo(successor, state));
@@ -443,7 +448,7 @@ export class RaftStoreOnDisk implements RaftStore {
     return writeJsonFile(this.disk, CHECKPOINT_FILE, checkpoint);
   }
 
-  /** It is unknown what the disk contains now, so all later changes fail too. */
+  /** After a failed write, the contents of the disk are unknown, so all later changes fail too. */
   #fail(group: readonly Pending[], cause: Error): void {
     const failure = this.#failureOf(cause);
     this.#failure = failure;
@@ -452,7 +457,7 @@ export class RaftStoreOnDisk implements RaftStore {
 
   #failureOf(cause: Error): Error {
     if (cause instanceof StorageError) return cause;
-    // A write reads the entries that it moves or cuts.
+    // A write can find a corrupt record, because it reads the entries that it moves or truncates.
     if (cause instanceof CorruptRecordError) {
       return new DamageError(this.disk.locationOf(this.name), cause.message);
     }
@@ -489,12 +494,10 @@ function readRecord(path: string, database: Database, key: Buffer, what: string)
 }
 
 /**
- * A write begins when the one before it is synced. So a crash can leave only the last one
- * incomplete, which was not acknowledged. If a later one follows, the disk has damaged a synced
- * write.
- *
- * Each write contains its number in a LogState. No value of a client passes for one, because
- * clients do not know the serial number.
+ * A write begins only after the previous one is synced, so a crash can leave only the last write
+ * incomplete, and that write was not acknowledged. If another write follows an unreadable one, the
+ * disk has damaged a synced write. Each write contains its number in a LogState. A client's value
+ * cannot be mistaken for a LogState, because clients do not know the serial number.
  */
 function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
   const writesIn = (batches: Buffer): number[] => {

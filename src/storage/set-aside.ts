@@ -8,12 +8,15 @@ import { MEMBER_FILE } from './member-store.js';
 import { CHECKPOINT_FILE } from './raft-store.js';
 
 /*
- * Empties a data directory for a new member. It may be a mount point, so the data move to a folder
- * inside it, which is a complete data directory itself. The folder has the suffix PARTIAL until
- * everything is there. After a crash, `finishSettingAside` continues.
+ * Empties a data directory for a new member. The directory may be a mount point, so the data are
+ * moved to a folder inside it, which is itself a complete data directory. The folder has the suffix
+ * PARTIAL until everything has been moved. After a crash, `finishSettingAside` completes the move.
  */
 
-/** Has the data of the last member that was set aside. Those of earlier ones are deleted. */
+/**
+ * The folder with the data of the last member that was set aside. The data of earlier members are
+ * deleted.
+ */
 export const SET_ASIDE = 'set-aside';
 const DISCARDED = 'discarded';
 
@@ -27,7 +30,10 @@ export function setAside(directories: Directories, isKept: boolean): Promise<voi
   return moveTo(isKept ? SET_ASIDE : DISCARDED, directories);
 }
 
-/** Call it before a member starts. @throws DirectoryLockedError */
+/**
+ * Completes a move that a crash interrupted. Must be called before a member starts.
+ * @throws DirectoryLockedError
+ */
 export async function finishSettingAside(directories: Directories): Promise<void> {
   for (const folder of [SET_ASIDE, DISCARDED]) {
     const isBegun = await exists(join(directories.dataDir, folder + PARTIAL));
@@ -49,7 +55,8 @@ async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise
   try {
     for (const name of [MEMBER_FILE, CHECKPOINT_FILE, ...KV_DATABASES]) await move(dataDir, name);
     for (const name of RAFT_DATABASES) await move(logDir, name);
-    // The folder in the data directory goes last, because it shows that something is left to do.
+    // The folder in the data directory is handled last, because its presence shows that work
+    // remains.
     for (const directory of [logDir, dataDir]) {
       if (!(await exists(partialIn(directory)))) continue;
       const replaced = folder === DISCARDED ? partialIn(directory) : join(directory, folder);

@@ -6,9 +6,9 @@ import { SnapshotStreamError } from './errors.js';
 import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
 
 /**
- * A key space as a leader sends it: messages SnapshotChunk, each with a checksum.
+ * Encodes a key space as a leader sends it, as SnapshotChunk messages that each have a checksum.
  *
- * @throws DamageError before the last one
+ * @throws DamageError before the last chunk is yielded
  */
 export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {
   for (const table of TABLES) {
@@ -39,7 +39,7 @@ export class SnapshotWriter implements IncomingSnapshot {
   ) {}
 
   /**
-   * Removes the rest of an earlier transfer.
+   * Opens a new database, after removing the leftovers of an earlier transfer.
    *
    * @param check rejects if the complete data must not be installed
    */

@@ -1,5 +1,5 @@
 /**
- * A cluster in memory with simulated time, for tests of applications: begin with
+ * A cluster in memory with simulated time, for tests of applications. Start with
  * {@link testCluster}.
  *
  * @module raftkv/testing

@@ -22,7 +22,7 @@ export class MemoryLink implements Link {
     const { clock } = this;
     const budget = new MemoryBudget({ scheduler });
     const socket = new MemorySocket(clock);
-    // Its socket keeps the session.
+    // The socket's listeners keep the session alive.
     new Session(socket.peer, { clock, services: () => services, budget: () => budget });
     this.connection = new MemberConnection(socket, clock, () => undefined);
   }
@@ -60,7 +60,8 @@ class MemorySocket extends EventEmitter implements ByteSocket {
   }
 
   write(bytes: Buffer): void {
-    // A simulated clock runs deferred tasks in any order.
+    // Queue the bytes to keep their order, because a simulated clock runs deferred tasks in any
+    // order.
     this.#unread.push(bytes);
     this.clock.defer(() => this.peer.emit('data', this.#unread.shift()));
   }

@@ -86,7 +86,7 @@ function limitOf(options: TimeLimit = {}): number {
   return options.limitMs ?? LIMIT_MS;
 }
 
-/** A member by its position, from 0, or by its name, from `n1`. */
+/** Selects a member by its position (0, 1, ...) or by its name (`n1`, `n2`, ...). */
 export type MemberName = number | string;
 
 /** Default limit of waits, in simulated milliseconds. */
@@ -97,8 +97,8 @@ const FIRST_MEMBER_ID = 0x8e9e_05c5_2164_6900n;
 /**
  * A cluster of real members in memory: real consensus, state machine, storage formats and services,
  * with simulated time, disks and network. A seed determines everything random. Time passes only
- * during advance(), run(), until() and settle(). An `await` of anything else that needs the cluster
- * never ends.
+ * during advance(), run(), until() and settle(). Awaiting anything else that needs the cluster
+ * hangs forever.
  */
 export class TestCluster implements AsyncDisposable {
   /** Simulated time. Give it to application code that waits or measures time. */
@@ -184,7 +184,10 @@ export class TestCluster implements AsyncDisposable {
     return this.#scheduler.nowMs;
   }
 
-  /** The member that considers itself leader, in the highest term. Undefined without a leader. */
+  /**
+   * The name of the leader with the highest term, or undefined if no member considers itself
+   * leader.
+   */
   leader(): string | undefined {
     const leaders = this.#members.filter(({ member }) => member?.status().role === 'leader');
     return leaders.sort((a, b) => (b.member?.term ?? 0) - (a.member?.term ?? 0))[0]?.name;

@@ -18,13 +18,16 @@ import { pkcs12 } from './pkcs12.js';
 const DAY_MS = 86_400_000;
 export const AUTHORITY_DAYS = 3650;
 
-/** With these, a member can also be reached on its own machine and through a forwarded port. */
+/**
+ * Added to each member's certificate, so that the member can also be reached from its own machine
+ * and through a forwarded port.
+ */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
 const PUBLIC = 0o644;
 const PRIVATE = 0o600;
 
-/** A member or a client. */
+/** The owner of a certificate: a member or a client. */
 export interface Holder {
   /** The name of its folder, and the common name of its certificate. */
   readonly name: string;
@@ -49,17 +52,21 @@ export class Authority {
     private readonly issuer: Issuer,
   ) {}
 
-  /** Whether `directory` has any part of an authority, so that no new one may be created there. */
+  /**
+   * Whether `directory` contains any part of an authority. If so, no new authority may be created
+   * there.
+   */
   static isIn(directory: string): boolean {
     const { cert, key } = authorityFiles(directory);
     return existsSync(cert) || existsSync(key) || namesIn(directory).length > 0;
   }
 
-  /** Fails if `directory` has the key or the certificate of an authority. */
+  /** Creates an authority. Fails if `directory` already has an authority's key or certificate. */
   static async create(directory: string): Promise<void> {
     const now = Date.now();
     const { cert, keyPem } = makeCertificate({
-      // Two authorities that are trusted together must differ in their names.
+      // The name is random, because two authorities that are trusted together must have different
+      // names.
       name: { commonName: `raftkv authority ${randomBytes(4).toString('hex')}` },
       hosts: [],
       from: now - CLOCK_TOLERANCE_MS,
@@ -94,12 +101,18 @@ export class Authority {
     return new Authority(directory, certificate, { name: { commonName }, key });
   }
 
-  /** Milliseconds since 1970. No certificate is valid for longer. */
+  /**
+   * When the authority expires, in milliseconds since 1970. No certificate that it issues is valid
+   * beyond that time.
+   */
   get expiresAt(): number {
     return Date.parse(this.certificate.validTo);
   }
 
-  /** Creates a folder with a new key. It appears complete or not at all, and replaces no other. */
+  /**
+   * Creates a folder with a new key and certificate. The folder appears atomically, and never
+   * replaces an existing one.
+   */
   async issue(holder: Holder, days: number): Promise<void> {
     const { cert, keyPem } = makeCertificate(this.#requestFor(holder, days));
     const draft = await mkdtemp(join(this.directory, '.new-'));
@@ -108,7 +121,7 @@ export class Authority {
       await createFile(files.key, keyPem, PRIVATE);
       await createFile(files.cert, cert, PUBLIC);
       await createFile(files.ca, await readFile(authorityFiles(this.directory).cert), PUBLIC);
-      // Only the key is secret: a member that runs as another user needs to own only that file.
+      // Only the key is secret, so a member that runs as another user needs to own only that file.
       await chmod(draft, 0o755);
       await syncFile(draft);
       await renameFile(draft, join(this.directory, holder.name));
@@ -119,8 +132,8 @@ export class Authority {
   }
 
   /**
-   * Replaces a certificate with one for the same key. So one file changes, and a running member
-   * never sees a key and a certificate that do not match.
+   * Replaces a certificate with a new one for the same key. Only one file changes, so a running
+   * member never sees a key and a certificate that do not match.
    * @throws TlsFileError
    */
   async renew(holder: Holder, days: number): Promise<void> {
@@ -198,7 +211,10 @@ function namesIn(directory: string): string[] {
     .sort();
 }
 
-/** The hosts that were asked for. The first one stays also if it is local. */
+/**
+ * The hosts that were requested, without the added local hosts. The first host is kept even if it
+ * is local.
+ */
 function hostsOf({ subjectAltName }: X509Certificate): string[] {
   return (subjectAltName?.split(', ') ?? [])
     .map((entry) => entry.replace(/^(DNS|IP Address):/, ''))

@@ -26,7 +26,7 @@ export interface TlsSource {
   current(): Promise<TlsMaterial>;
 }
 
-/** Certificates that expire within this time are logged, once in WARN_EVERY_MS. */
+/** A warning is logged, once per WARN_EVERY_MS, for certificates that expire within this time. */
 const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
@@ -117,7 +117,7 @@ export interface NamedFile {
 export interface TlsFiles {
   readonly cert: NamedFile | null;
   readonly key: NamedFile | null;
-  /** Trusted certificate authorities. Null: those that Node trusts. */
+  /** The trusted certificate authorities, or null for Node's default authorities. */
   readonly ca: NamedFile | null;
 }
 
@@ -126,7 +126,7 @@ export type TlsBytes = { readonly [F in keyof TlsFiles]: Buffer | null };
 
 /** Cipher suites and versions that are permitted for all connections. */
 export interface TlsRules {
-  /** In OpenSSL's notation. Null: Node's default. */
+  /** In OpenSSL's notation, or null for Node's default. */
   readonly ciphers: string | null;
   readonly minVersion: SecureVersion;
   readonly maxVersion: SecureVersion;
@@ -174,7 +174,8 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
   const options: SecureContextOptions = {
     ...(bytes.cert && bytes.key ? { cert: bytes.cert, key: bytes.key } : {}),
     ca: bytes.ca ?? [...rootCertificates],
-    // As in etcd, each authority in the file is trusted, also an intermediate one without its root.
+    // As in etcd, every authority in the file is trusted, even an intermediate one without its
+    // root.
     allowPartialTrustChain: true,
     honorCipherOrder: true,
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
@@ -199,7 +200,7 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
   };
 }
 
-/** `--cert-file /etc/raftkv/server.crt` */
+/** Formats a file for messages, such as `--cert-file /etc/raftkv/server.crt`. */
 export function named({ option, path }: NamedFile): string {
   return `${option} ${path}`;
 }

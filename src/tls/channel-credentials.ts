@@ -4,7 +4,7 @@ import { type HandshakeTls, secureConnection } from './client-handshake.js';
 
 type Connector = ReturnType<ChannelCredentials['_createSecureConnector']>;
 
-/** TLS options of one channel of grpc-js. */
+/** The TLS options of one grpc-js channel. */
 export interface ChannelTls extends HandshakeTls {
   /** Called with the reason of each failed handshake. */
   readonly onRefused?: (reason: string) => void;

@@ -15,8 +15,8 @@ export interface HandshakeTls extends ClientTls {
 }
 
 /**
- * Performs the client side of a TLS handshake for HTTP/2, with the current certificates. Rejects
- * with the reason, and closes `socket` then.
+ * Performs the client side of a TLS handshake for HTTP/2, with the current certificates. On
+ * failure, it closes `socket` and rejects with the reason.
  */
 export async function secureConnection(socket: Socket, tls: HandshakeTls): Promise<TLSSocket> {
   // The check of `socket.destroyed` below reports a closed connection.
@@ -58,7 +58,7 @@ function handshake(
     const onClose = (): void => {
       const reason =
         'the peer closed the connection during the handshake; it may want another certificate';
-      // This end has closed it if there was an error, such as a timeout.
+      // If the socket has an error, such as a timeout, it was this end that closed it.
       fail(socket.errored?.message ?? reason);
     };
     secure.once('error', onError).once('close', onClose);
@@ -74,7 +74,7 @@ function handshake(
 }
 
 function whyRefused(socket: TLSSocket, host: string): string | null {
-  // Its type says Error; it is a code.
+  // `authorizationError` is declared as an Error, but is actually a code.
   if (!socket.authorized) return describeVerifyError(String(socket.authorizationError));
   const certificate = socket.getPeerCertificate();
   if (checkServerIdentity(host, certificate) === undefined) return null;

@@ -53,7 +53,7 @@ export function derText(text: string): Buffer {
   return der(Tag.UTF8_STRING, Buffer.from(text));
 }
 
-/** `1.2.840.113549` */
+/** Encodes an object identifier such as `1.2.840.113549`. */
 export function derOid(dotted: string): Buffer {
   const [first = 0, second = 0, ...rest] = dotted.split('.').map(Number);
   const bytes = [first * 40 + second];
@@ -73,7 +73,10 @@ export function derInteger(bytes: Buffer): Buffer {
   return der(Tag.INTEGER, isNegative ? Buffer.concat([Buffer.alloc(1), shortest]) : shortest);
 }
 
-/** Uses UTCTime through 2049 and GeneralizedTime later, as RFC 5280 requires. `ms`: since 1970. */
+/**
+ * Encodes a time given in milliseconds since 1970. Uses UTCTime through 2049 and GeneralizedTime
+ * afterwards, as RFC 5280 requires.
+ */
 export function derTime(ms: number): Buffer {
   const digits = new Date(ms).toISOString().replaceAll(/[-:T]|\.\d+/g, '');
   if (digits < '2050') return der(Tag.UTC_TIME, Buffer.from(digits.slice(2)));

@@ -16,13 +16,16 @@ import type { RevocationList } from './revocation-list.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;
-/** Type, version and length of a record, and the largest length (RFC 8446, 5.1). */
+/**
+ * The size of a record header (type, version and length), and the maximum length of a record (RFC
+ * 8446, 5.1).
+ */
 const RECORD_HEADER_BYTES = 5;
 const MAX_RECORD_BYTES = 2 ** 14;
 
 /** Listeners for all URLs of a port, with or without TLS. */
 export interface OpenListeners {
-  /** The URLs with the bound ports, also when port 0 was requested. */
+  /** The URLs with the ports that were actually bound, even if port 0 was requested. */
   readonly addresses: readonly string[];
   /** Accepts no more connections. Open connections continue. */
   stop(): void;
@@ -32,8 +35,8 @@ export interface OpenListeners {
 
 /**
  * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same
- * address is given with and without TLS, the first byte of each connection decides. Rejects with
- * ListenError, and leaves no listener open then.
+ * address is given with and without TLS, the first byte of each connection decides. On failure, it
+ * closes all listeners and rejects with ListenError.
  */
 export async function openListeners(
   urls: readonly string[],
@@ -87,9 +90,10 @@ function addressOf(url: string): string {
 const HANDSHAKE_MS = 30_000;
 
 /**
- * Node answers a ClientHello as soon as it is complete, which takes milliseconds. So it gets one
- * complete ClientHello in each turn of the event loop, and heartbeats go on. Each port has its own
- * queue, in which hosts take turns, so that members do not wait behind clients or strangers.
+ * Paces TLS handshakes. Node answers a ClientHello as soon as it is complete, which blocks the
+ * event loop for milliseconds. This queue therefore passes on only one complete ClientHello per
+ * turn of the event loop, so that heartbeats continue. Each port has its own queue, in which hosts
+ * take turns, so that members do not wait behind clients or unauthenticated callers.
  */
 export class HandshakeQueue {
   /** `begin` is null once the socket has closed. */
@@ -125,7 +129,10 @@ export interface TlsAcceptorOptions {
   readonly revocations: RevocationList | null;
   /** Whether clients must present a certificate of a trusted authority. */
   readonly requiresClientCertificate: boolean;
-  /** Selects the protocol of the connection (ALPN). Null: it supports none of them. */
+  /**
+   * Selects the protocol of the connection (ALPN). Returns null if none of the offered protocols is
+   * supported.
+   */
   readonly chooseProtocol: (offered: readonly string[]) => string | null;
   /** A further check of the client. Resolves to the reason for a rejection, or to null. */
   readonly checkClient?: (socket: TLSSocket) => Promise<string | null>;

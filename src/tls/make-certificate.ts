@@ -49,11 +49,14 @@ export interface CertificateRequest {
   readonly until: number;
   /** Whether the certificate belongs to a certificate authority. */
   readonly isAuthority?: boolean;
-  /** The most authorities that may follow this one in a chain, up to 255. Default: no limit. */
+  /**
+   * The maximum number of authorities that may follow this one in a chain, up to 255. Default: no
+   * limit.
+   */
   readonly pathLength?: number;
   /** The default is a self-signed certificate. */
   readonly issuer?: Issuer;
-  /** Both unless given. */
+  /** Default: both usages. */
   readonly usages?: readonly ('server' | 'client')[];
 }
 
@@ -77,7 +80,7 @@ export function makeCertificate(request: CertificateRequest): MadeCertificate {
   };
 }
 
-/** Creates a certificate for a key that exists. */
+/** Creates a certificate for an existing key. */
 export function signCertificate(
   request: CertificateRequest & { readonly issuer: Issuer },
   publicKey: KeyObject,
@@ -202,7 +205,8 @@ export interface AutoTlsOptions {
 }
 
 /**
- * The certificate is valid from this long ago, because the clocks of other machines may be behind.
+ * A certificate's validity begins this far in the past, because the clocks of other machines may be
+ * behind.
  */
 export const CLOCK_TOLERANCE_MS = 5 * 60_000;
 

@@ -9,11 +9,11 @@ import { resolveAddress, resolveHost } from '../lib/names.js';
 import { unmapped } from '../net/peer-address.js';
 
 /**
- * The common name of a certificate, as Go reads it: the last, if there are several; null when there
- * is none.
+ * Returns the common name of a certificate, or null if it has none. If there are several, it
+ * returns the last one, as Go does.
  */
 function commonNameOf({ subject }: Pick<PeerCertificate, 'subject'>): string | null {
-  // Node gives a list where a name has several, which its types do not say.
+  // Node returns an array if there are several common names, although its types do not say so.
   const names = [subject.CN].flat();
   return names.at(-1) || null;
 }
@@ -46,7 +46,7 @@ export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertif
 export function untrustedReason(socket: TLSSocket): string | null {
   if (socket.authorized) return null;
   if (!peerCertificateOf(socket)) return 'no certificate was shown';
-  // Its type says Error; it is a code.
+  // `authorizationError` is declared as an Error, but is actually a code.
   return describeVerifyError(String(socket.authorizationError));
 }
 
@@ -71,7 +71,7 @@ export function describeVerifyError(code: string): string {
   }
 }
 
-/** Restricts which trusted certificates are accepted. At most one of the two lists is not empty. */
+/** Restricts which trusted certificates are accepted. At least one of the two lists is empty. */
 export interface AllowedNames {
   /** Accepted common names, compared exactly. */
   readonly commonNames: readonly string[];
@@ -134,9 +134,9 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
 const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 
 /**
- * The reason why a certificate does not prove that its owner is the member with peer URLs at these
- * hosts. Null if it does. Certificates of clients and of other servers may have the same authority,
- * so the certificate must name the member, and be valid for a server.
+ * Returns why a certificate does not prove that its owner is the member with peer URLs at these
+ * hosts, or null if it does. The same authority may also sign certificates for clients and other
+ * servers, so the certificate must name the member's host and be valid for a server.
  *
  * @param hosts null for a caller that does not say which member it is
  */
@@ -157,7 +157,10 @@ export function notMemberReason(
   return 'its certificate is only valid for clients, expected the extended key usage serverAuth';
 }
 
-/** Queries DNS in both directions, as etcd does. The first match ends the other lookups. */
+/**
+ * Does both forward and reverse DNS lookups, as etcd does. The first match cancels the other
+ * lookups.
+ */
 async function isFromOneOf(
   socket: TLSSocket,
   from: string,
@@ -181,7 +184,9 @@ async function isFromOneOf(
   }).finally(() => done.abort());
 }
 
-/** Normalizes an address: IPv4 in IPv6 becomes IPv4, and IPv6 gets its short form. */
+/**
+ * Normalizes an address. An IPv4-mapped IPv6 address becomes IPv4, and IPv6 gets its short form.
+ */
 function plainAddress(address: string): string {
   const plain = unmapped(address).replace(/%.*$/, '');
   return isIP(plain) === 6 ? new URL(`http://[${plain}]`).hostname : plain;

@@ -8,8 +8,8 @@ import { type Loader, OpenConnections, reloading } from './reloading.js';
 import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
 /*
- * Members that share a secret speak TLS with its key (docs/decisions/0030). A greeting in clear
- * selects the key. It proves nothing:
+ * Members that share a secret use TLS with a key derived from it (docs/decisions/0030). They
+ * select the key with a plaintext greeting, which does not authenticate either end:
  *
  *   caller    HELLO, ids of its two keys (or twice the id of its only one)
  *   listener  id of a key that both have, or OTHER_SECRET, or NO_SECRET
@@ -17,7 +17,7 @@ import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
 /** HTTP/2 connections begin with `PRI * HTTP/2.0`. */
 const HELLO = Buffer.from('RAFTKV/2');
-/** How a caller of release 0.2.0 begins if it has a secret. */
+/** The greeting of a caller that runs release 0.2.0 with a secret. */
 const OUTDATED_HELLO = Buffer.from('RAFTKV/1');
 const OTHER_SECRET = Buffer.from('MISMATCH');
 const NO_SECRET = Buffer.from('NOSECRET');
@@ -37,7 +37,7 @@ export class PeerSecret {
 
   private constructor(
     readonly keys: () => Promise<Keys>,
-    /** Also connects to members without a secret. */
+    /** Whether this member also connects to members without a secret. */
     readonly isOptional: boolean,
     logger: Logger,
   ) {
@@ -60,7 +60,7 @@ export class PeerSecret {
     return new PeerSecret(keys, isOptional, logger);
   }
 
-  /** The caller's side. Rejects with the reason. */
+  /** Performs the caller's side of the handshake. Rejects with the reason if it fails. */
   async connect(socket: Socket): Promise<Socket> {
     const keys = await this.keys();
     const [first, second = first] = keys;
@@ -88,7 +88,10 @@ export class PeerSecret {
   }
 }
 
-/** Release 0.2.0 closes a connection that begins with the greeting, and logs a wrong reason. */
+/**
+ * Sends the greeting. Release 0.2.0 closes such a connection and logs a misleading reason, so the
+ * error here includes upgrade advice.
+ */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
     return await ask(socket, greeting);
@@ -99,7 +102,10 @@ async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   }
 }
 
-/** The listener's side, also without a secret. Rejects with the reason, or DisconnectedError. */
+/**
+ * Performs the listener's side of the handshake, even if this member has no secret. Rejects with
+ * the reason, or with DisconnectedError.
+ */
 export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise<Socket> {
   return withinTime(socket, async () => {
     const start = await read(socket, START_BYTES);
@@ -128,7 +134,10 @@ async function answerGreeting(socket: Socket, secret: PeerSecret | null): Promis
   return secret.watch(await key.accept(socket), key);
 }
 
-/** Answers a caller that speaks TLS or HTTP/1.1. Both learn from it that this is the wrong port. */
+/**
+ * Rejects a caller that speaks TLS or HTTP/1.1. The HTTP error response shows either kind of caller
+ * that this is the wrong port.
+ */
 async function rejectOtherProtocol(socket: Socket, start: Buffer): Promise<void> {
   const protocol = protocolOf(start);
   if (protocol !== 'TLS' && protocol !== 'HTTP/1.1') return;

@@ -22,9 +22,10 @@ const OID = {
 const BLOCK_BYTES = 64;
 
 /**
- * Encodes a certificate with its key as browsers import them (RFC 7292). Node.js encrypts the key.
+ * Encodes a certificate and its key in the format that browsers import (RFC 7292). Node.js encrypts
+ * the key.
  *
- * @param password must be random: its hash is not repeated, so guessing is cheap
+ * @param password must be random, because it is hashed only once and guessing is therefore cheap
  */
 export function pkcs12(
   name: string,
@@ -48,7 +49,10 @@ export function pkcs12(
   return sequence(version, typed(OID.data, octets(content)), macOf(content, password));
 }
 
-/** MacData with one iteration, the default. RFC 7292, appendix B.2, derives its key. */
+/**
+ * Builds MacData with the default of one iteration. The key is derived as in RFC 7292, appendix
+ * B.2.
+ */
 function macOf(content: Buffer, password: string): Buffer {
   const salt = randomBytes(16);
   const repeated = (bytes: Buffer) =>

@@ -29,7 +29,10 @@ export interface TlsPlan {
   readonly clientKey: NamedFile | null;
   readonly ca: NamedFile | null;
   readonly crl: NamedFile | null;
-  /** Creates a self-signed certificate if none is given. Then servers are not verified. */
+  /**
+   * Whether to create a self-signed certificate if none is given. In that case servers are not
+   * verified.
+   */
   readonly isAuto: boolean;
   readonly autoValidityYears: number;
   /** Clients must present a certificate. */
@@ -51,8 +54,9 @@ export interface ServerTls {
    */
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
   /**
-   * The reason why a trusted certificate does not belong to the member with peer URLs at `hosts`.
-   * Null if it does. Without `hosts`: why it cannot belong to any member.
+   * Returns why a trusted certificate does not belong to the member with peer URLs at `hosts`, or
+   * null if it does. If `hosts` is null, it only checks whether the certificate could belong to a
+   * member at all.
    */
   readonly checkMember: (
     certificate: PeerCertificate,
@@ -77,8 +81,8 @@ export interface PortTls {
 let system: Promise<ClientTls> | null = null;
 
 /**
- * For a server with an https URL, if there are no TLS options: its certificate must be from an
- * authority that the system trusts.
+ * The settings for connecting to an https URL when no TLS options are given. The server's
+ * certificate must be from an authority that the system trusts.
  */
 export function systemTls(): Promise<ClientTls> {
   const open = async (): Promise<ClientTls> => ({

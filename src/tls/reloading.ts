@@ -15,8 +15,8 @@ export interface Loader<Content, T> {
 }
 
 /**
- * Returns a function that reads the files for each handshake, as etcd does, so that they can change
- * without a restart. If they are unusable then, for example in the middle of a renewal, the
+ * Returns a function that rereads the files for each handshake, as etcd does, so that they can
+ * change without a restart. If the files are unusable, for example in the middle of a renewal, the
  * previous value remains in use.
  */
 export async function reloading<Content, T>(
@@ -46,7 +46,10 @@ export async function reloading<Content, T>(
 
 const RECHECK_MS = 1_000;
 
-/** Reloads a value regularly while connections are open, and closes those that it now forbids. */
+/**
+ * Reloads a value regularly while connections are open, and closes the connections that the new
+ * value forbids.
+ */
 export class OpenConnections<T> {
   readonly #checks = new Map<Socket, (value: T) => string | null>();
   readonly #log: LimitedLog;

@@ -8,8 +8,9 @@ import { OpenConnections } from './reloading.js';
 
 /**
  * The revoked certificates of one port, for connections in both directions. The file is read for
- * each handshake, and regularly to close connections whose certificate was revoked later. While it
- * is unusable, new connections are rejected and open ones continue.
+ * each handshake. It is also read regularly, to close connections whose certificate was revoked
+ * after the handshake. While the file is unusable, new connections are rejected and open ones
+ * continue.
  */
 export class RevocationList {
   #bytes: Buffer | null = null;
@@ -34,8 +35,8 @@ export class RevocationList {
   }
 
   /**
-   * Call it after a handshake. Resolves to the reason for a rejection, or to null: then the
-   * connection is closed as soon as its certificate is revoked.
+   * Call this after a handshake. Resolves to the reason for a rejection, or to null if the
+   * connection is admitted. An admitted connection is closed if its certificate is revoked later.
    */
   async admit(socket: TLSSocket): Promise<string | null> {
     const serials = certificateChain(socket).map(({ serialNumber }) => normalSerial(serialNumber));
@@ -66,8 +67,8 @@ export class RevocationList {
 const PEM = /-----BEGIN X509 CRL-----([\s\S]+?)-----END X509 CRL-----/g;
 
 /**
- * Returns the serial numbers in a revocation list (RFC 5280, 5.1) as DER, or in any number of them
- * as PEM. Like etcd, it checks neither the signature of a list nor the date of the next one.
+ * Returns the serial numbers in one DER revocation list (RFC 5280, 5.1), or in any number of PEM
+ * lists. Like etcd, it checks neither a list's signature nor its next update time.
  * @throws TlsFileError
  */
 function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {

@@ -17,7 +17,7 @@ import { ANY_NAME, peerCertificateOf } from './peer-certificate.js';
 
 /* Members of all releases must derive the same key, so these two values never change. */
 const SALT = 'raftkv peer secret';
-/** Slows down the guessing of a weak secret from the public key. */
+/** Slows down attempts to guess a weak secret from the public key. */
 const ITERATIONS = 100_000;
 /** The size of a private key of P-256, and of each coordinate of a public one. */
 const KEY_BYTES = 32;
@@ -31,9 +31,9 @@ const NAME = { commonName: 'raftkv-peer' };
  */
 export interface SecretKey {
   readonly secret: string;
-  /** Names the key in a greeting. It is public. */
+  /** Identifies the key in a greeting. The id is public. */
   readonly id: Buffer;
-  /** The two sides of the handshake. They reject with the reason. */
+  /** The two sides of the handshake. Both reject with the reason if it fails. */
   connect(socket: Socket): Promise<TLSSocket>;
   accept(socket: Socket): Promise<TLSSocket>;
 }
@@ -63,7 +63,7 @@ export async function deriveKey(secret: string): Promise<SecretKey> {
   const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
 
   const requireSameKey = (secure: TLSSocket): TLSSocket => {
-    // Deno has another type for `pubkey`.
+    // Use `raw`, because `pubkey` has a different type in Deno.
     const raw = peerCertificateOf(secure)?.raw;
     if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
     secure.destroy();
@@ -75,7 +75,8 @@ export async function deriveKey(secret: string): Promise<SecretKey> {
       const fail = (reason: string | null): void =>
         reject(reason === null ? new DisconnectedError() : new Error(reason));
       socket.once('close', () => fail(null));
-      // A server of its own links the result to this socket, and has no session to resume.
+      // A separate server for each socket ties the result to this socket, and has no session to
+      // resume.
       queue.add(socket, () =>
         createServer({ ...options, requestCert: true, rejectUnauthorized: false })
           .on('secureConnection', (secure) => resolve(secure.on('error', () => secure.destroy())))

@@ -10,17 +10,20 @@ import { type ClientTls, systemTls } from '../tls/port-tls.js';
 import { authorityOf, dialTargetOf, hostOf } from './peer-urls.js';
 
 /**
- * An attempt to connect is given up when nothing has arrived for this time: TCP repeats lost
- * packets at ever longer intervals.
+ * A connection attempt is abandoned when nothing has arrived for this long, because TCP retransmits
+ * lost packets at increasingly long intervals.
  */
 const SILENCE_MS = 2_000;
 /**
- * How long to try each but the last address of a host. Node.js gives up after 250 ms, which a
- * distant or busy peer can exceed.
+ * How long to try each address of a host, except the last one. By default Node.js gives up after
+ * 250 ms, which a distant or busy peer can exceed.
  */
 const ADDRESS_MS = SILENCE_MS / 2;
 
-/** How a machine without IPv6, or without IPv4, fails to connect to such an address. */
+/**
+ * The error codes with which a machine without IPv6 or IPv4 fails to connect to an address of that
+ * family.
+ */
 const UNUSABLE_FAMILY: readonly unknown[] = ['ENETUNREACH', 'EADDRNOTAVAIL', 'EAFNOSUPPORT'];
 
 /** How a member proves its identity to its peers. */
@@ -39,9 +42,9 @@ export class PortClosedError extends Error {}
 export class RejectedError extends Error {}
 
 /**
- * Connects to the member at `url`. Rejects with the reason.
+ * Connects to the member at `url`. Rejects with the reason if that fails.
  *
- * @param signal closes the connection, also later
+ * @param signal closes the connection, even after it was established
  */
 export async function dial(
   url: string,
@@ -65,7 +68,8 @@ async function open(url: string, signal: AbortSignal): Promise<Socket> {
   const target = dialTargetOf(url);
   const socket = connect({
     ...target,
-    // The lookup outlives this attempt, so that a later one gets the answer of a slow server.
+    // The lookup outlives this attempt, so that a later attempt can use the answer from a slow DNS
+    // server.
     lookup: lookupUntil(signal),
     noDelay: true,
     autoSelectFamilyAttemptTimeout: ADDRESS_MS,
@@ -83,7 +87,7 @@ async function open(url: string, signal: AbortSignal): Promise<Socket> {
     socket.destroy(new Error(`no answer${from} within ${SILENCE_MS / 1000} s`));
   });
   await new Promise<void>((resolve, reject) => {
-    // Stays, so that an error always has a listener.
+    // The error listener is never removed, so that later errors are not unhandled.
     socket.once('connect', resolve).on('error', (error) => reject(reasonOf(error)));
   });
   return socket;

@@ -3,16 +3,16 @@ import type { Introduction } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 
 /**
- * Decides which connections between members may be used. Both ends introduce themselves with their
- * first message, the caller first. src/lifecycle/handshake.ts has the rules.
+ * Decides which connections between members may be used. Each end introduces itself in its first
+ * message, and the caller goes first. The rules are in src/lifecycle/handshake.ts.
  */
 export interface Handshake {
   introduce(peer: MemberId, isForEntries: boolean): Introduction;
-  /** Judges the introduction of a caller. Never rejects. */
+  /** Checks the introduction of a caller. Never rejects. */
   answer(introduction: Introduction, caller: Caller): Promise<HandshakeAnswer>;
-  /** Judges the introduction of a peer that this member has called. Null accepts it. */
+  /** Checks the introduction of a peer that this member has called. Returns null to accept it. */
   checkAnswer(introduction: Introduction): CallStatus | null;
-  /** Called when a peer has ended a connection of this member during the handshake. */
+  /** Called when a peer has closed this member's connection during the handshake. */
   onRefused(peer: MemberId, reason: string): void;
   /** Returns why a request on an open connection is refused, or null. */
   checkRequest(peer: MemberId): string | null;
@@ -20,7 +20,7 @@ export interface Handshake {
 
 /** What the transport knows about a caller. */
 export interface Caller {
-  /** Returns why its certificate is not valid for a member with these URLs, or null. */
+  /** Returns why the caller's certificate is not valid for a member with these URLs, or null. */
   checkCertificate(peerURLs: readonly string[]): string | null;
   /** Whether the process with the caller's member ID and this incarnation ID still answers. */
   isRunning(incarnationId: bigint): Promise<boolean>;

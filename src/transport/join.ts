@@ -7,17 +7,19 @@ import { Status } from '../rpc/status.js';
 import type { PeerSecurity } from './dial.js';
 import { callOnce, describeCluster } from './transport.js';
 
-/* Both ends of the service in proto/join.proto. */
+/* The client and the server of the service in proto/join.proto. */
 
 /** Longer than a membership change takes with the default timeouts. */
 export const ADMIT_TIMEOUT_MS = 10_000;
-/** The answer to DescribeCluster of a process without data. All releases use this text. */
+/**
+ * The error with which a process without data answers DescribeCluster. All releases use this text.
+ */
 export const NO_CLUSTER_YET = 'this member does not know its cluster yet';
 
-/** How a replica answers. */
+/** The server side of the Join service, which a replica implements. */
 export interface JoinHandler {
   describe(): Replica;
-  /** Rejects with the reason. */
+  /** Adds the calling replica to the cluster. Rejects with the reason if that fails. */
   admit(args: AdmitArgs): Promise<ClusterDescription>;
 }
 
@@ -62,7 +64,7 @@ async function describeReplica(
   return replica;
 }
 
-/** The answer of a member that has data, even one without the service Join. */
+/** Describes a member that has data. This works even if the member lacks the Join service. */
 async function describeMember(...call: Parameters<typeof describeCluster>): Promise<Replica> {
   const cluster = await describeCluster(...call);
   const own = cluster.members.find(({ id }) => id === cluster.memberId);
@@ -70,7 +72,10 @@ async function describeMember(...call: Parameters<typeof describeCluster>): Prom
   return Replica.decode(Replica.encode({ id: own.id, peerURLs: own.peerURLs, cluster }));
 }
 
-/** Asks a replica. While a static cluster changes over to `--join`, some lack the service Join. */
+/**
+ * Asks a replica to describe itself. While a static cluster migrates to `--join`, some of its
+ * members lack the Join service.
+ */
 export function askReplica(...call: Parameters<typeof describeReplica>): Promise<Replica> {
   return describeReplica(...call).catch((thrown: unknown) => {
     if (!(thrown instanceof CallError) || thrown.code !== Status.UNIMPLEMENTED) throw thrown;
@@ -78,7 +83,10 @@ export function askReplica(...call: Parameters<typeof describeReplica>): Promise
   });
 }
 
-/** Asks a member of a static cluster, which has the service Join only while it has no data. */
+/**
+ * Asks a member of a static cluster to describe itself. Such a member offers the Join service only
+ * while it has no data.
+ */
 export function askStaticMember(...call: Parameters<typeof describeReplica>): Promise<Replica> {
   return describeMember(...call).catch((thrown: unknown) => {
     if (asError(thrown).message !== NO_CLUSTER_YET) throw thrown;

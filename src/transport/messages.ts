@@ -12,19 +12,20 @@ import {
 import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 
 /*
- * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, with one
- * exception: AppendEntries copies the encoded entries of the log straight into the message, which
- * may have megabytes. Arguments are checked when they arrive.
+ * The messages of proto/raft.proto, as consensus uses them. Their codecs are generated, except that
+ * AppendEntries copies the encoded log entries straight into the message, which can be several
+ * megabytes long. Arguments are validated when they arrive.
  */
 
 /**
- * An empty item takes two bytes in a message, and a hundred when it is decoded. The times of 50,000
- * leases, which is the most that members send, need a quarter of this.
+ * Limits the items in a message, because an empty item takes two bytes on the wire but a hundred
+ * when decoded. The largest real message, with the times of 50,000 leases, needs a quarter of this
+ * limit.
  */
 const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
- * At a million entries a second a log reaches it in a hundred years. After a greater index nothing
- * could be appended for long.
+ * At a million entries per second, a log takes a hundred years to reach this index. A snapshot with
+ * a higher index would leave the log too little room to grow.
  */
 const MAX_SNAPSHOT_INDEX = 2 ** 52;
 
@@ -47,13 +48,13 @@ export type RpcName = keyof Rpcs;
 
 interface Rpc<N extends RpcName> {
   /**
-   * The field of the response. A constant, because joining strings for each message takes much
-   * longer.
+   * The name of the response field. It is a constant because concatenating strings for each message
+   * is much slower.
    */
   readonly reply: `${N}Reply`;
   /** The member that the arguments name as their sender. */
   senderOf(args: Rpcs[N]['args']): raft.MemberId;
-  /** @throws MalformedMessageError when no member would send this */
+  /** @throws MalformedMessageError if no correct member would send these arguments */
   check?(args: Rpcs[N]['args']): void;
 }
 
@@ -119,7 +120,10 @@ export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs
   return receivedReply(name, decodeMessage(bytes).response);
 }
 
-/** AppendEntriesArgs in parts: the last field holds the entries, which are copied only once. */
+/**
+ * Encodes AppendEntriesArgs as a list of parts, with the entries as the last field, so that the
+ * entries are copied only once.
+ */
 function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
   const records = recordViews(args.entries);
   const recordsBytes = records.reduce((sum, { length }) => sum + length, 0);
@@ -129,8 +133,8 @@ function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
 }
 
 /**
- * @param message as decoded
- * @throws MalformedMessageError when no member would send it
+ * @param message the decoded arguments
+ * @throws MalformedMessageError if no correct member would send them
  */
 export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs[N]['args'] {
   let args = message as Rpcs[N]['args'];
@@ -144,7 +148,7 @@ export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs
   return args;
 }
 
-/** @throws MalformedMessageError when it is the response to another request */
+/** @throws MalformedMessageError if the response belongs to a different kind of request */
 export function receivedReply<N extends RpcName>(
   name: N,
   response: PeerMessage['response'],
@@ -190,8 +194,8 @@ function checkVote({ term, lastLogTerm, logSummary }: raft.RequestVoteArgs): voi
 }
 
 /**
- * The entries must continue prevLogIndex. Terms never decrease along a log, and never exceed the
- * leader's own (§5.3, §5.4).
+ * The entries must start right after prevLogIndex. Terms never decrease along a log, and never
+ * exceed the leader's own term (§5.3, §5.4).
  */
 function checkEntries(args: raft.AppendEntriesArgs): void {
   checkTermHistory(args.logSummary?.termHistory);

@@ -7,7 +7,7 @@ export class PeerMeter {
   receivedBytes = 0;
   /** Calls that got no reply. */
   sentFailures = 0;
-  /** Calls of the peer that were rejected. */
+  /** Calls from the peer that were rejected. */
   receivedFailures = 0;
   /** The peer is reachable. */
   isActive = false;

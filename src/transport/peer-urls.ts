@@ -3,7 +3,7 @@
  */
 export const PEER_URL = /^(https?:\/\/[^/\s]+:\d+|unixs?:\/\/.+)$/i;
 
-/** Where to connect to for a peer URL. */
+/** Returns the socket path, or the host and port, to connect to for a peer URL. */
 export function dialTargetOf(
   url: string,
 ): { readonly path: string } | { readonly host: string; readonly port: number } {

@@ -20,21 +20,21 @@ import { receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messa
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 
-/** Pause before the next attempt to connect. It doubles with each failure. */
+/** The backoff between connection attempts. It doubles with each failure. */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
-/** The first failures are not logged, for about a second: the peer may just be restarting. */
+/** How many failures (about one second) are not logged, because the peer may just be restarting. */
 const QUIET_FAILURES = 4;
-/**
- * Detects a connection without network, such as to a machine without power, in at most four
- * seconds.
- */
+/** Detects a dead connection, for example to a machine that lost power, within four seconds. */
 const KEEPALIVE_MS = 2_000;
 
 export interface PeerOptions extends PeerSecurity {
   readonly memberId: MemberId;
   readonly handshake: Handshake;
   readonly logger: Logger;
-  /** Whether the cluster knows that this peer may not run. Its absence is then no warning. */
+  /**
+   * Whether the cluster knows that this peer might not be running. If so, its absence is not logged
+   * as a warning.
+   */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
 
@@ -45,15 +45,16 @@ type Methods = {
   readonly [N in RpcName]: (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
 };
 
-/** The connections for one kind of messages. */
+/** The connections for one kind of message. */
 class Line {
   /** Opened by this member. */
   own: PeerStream | null = null;
   /**
-   * Opened by the peer. Used while there is no own one: it may be that only the peer can connect.
+   * Opened by the peer. It is used while `own` is null, because the network may allow connections
+   * in only one direction.
    */
   incoming: PeerStream | null = null;
-  /** An attempt to connect is under way. */
+  /** Whether a connection attempt is in progress. */
   isConnecting = false;
 
   constructor(readonly isForEntries: boolean) {}
@@ -63,7 +64,7 @@ class Line {
   }
 }
 
-/** A peer and the connections to it, which this member opens again whenever they end. */
+/** A peer and the connections to it. This member reconnects whenever a connection closes. */
 export class Peer {
   readonly #messages = new Line(false);
   /**
@@ -77,14 +78,15 @@ export class Peer {
   readonly #changed = new Condition();
   /** The URLs at which nothing listens. */
   readonly #closedUrls = new Set<string>();
-  /** The process at the other end of each connection. */
+  /** The incarnation ID of the process at the other end of each connection. */
   readonly #incarnationIds = new WeakMap<PeerStream, bigint | undefined>();
   readonly #logger: Logger;
   readonly #limitedLog: LimitedLog;
 
   /**
-   * @param urls where the peer listens. Empty if this member lags behind and does not know it yet
-   * @param requests null until this member answers its peers
+   * @param urls where the peer listens. Empty if this member lags behind and does not know the peer
+   *   yet
+   * @param requests returns the request handler, or null until this member serves its peers
    */
   constructor(
     readonly id: MemberId,
@@ -100,7 +102,10 @@ export class Peer {
     }
   }
 
-  /** Whether its process has ended: there is no connection, and its machine refuses new ones. */
+  /**
+   * Whether the peer's process has exited: there is no connection, and its machine refuses new
+   * ones.
+   */
   get isDown(): boolean {
     const isConnected = this.#messages.stream !== null || this.#entries.stream !== null;
     return !isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
@@ -118,7 +123,7 @@ export class Peer {
     return line.stream?.call(name, args) ?? this.#callLater(line, name, args);
   }
 
-  /** An attempt to connect may be under way. */
+  /** Waits for the connection attempt in progress, if any, and then sends the request. */
   async #callLater<N extends RpcName>(
     line: Line,
     name: N,
@@ -131,8 +136,8 @@ export class Peer {
   }
 
   /**
-   * Uses a connection that the peer has opened. It replaces an earlier one, whose end may have been
-   * lost.
+   * Uses a connection that the peer has opened. It replaces any earlier one, which may have closed
+   * without this member noticing.
    */
   accept(stream: PeerStream, introduction: Introduction): void {
     const line = introduction.isForEntries ? this.#entries : this.#messages;
@@ -152,11 +157,11 @@ export class Peer {
     return (await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })])) !== null;
   }
 
-  /** Both ends have introduced themselves. */
+  /** Called when both ends have introduced themselves. */
   #begin(stream: PeerStream, { version, incarnation }: Introduction): void {
     this.#incarnationIds.set(stream, incarnation?.id);
     stream.begin(this);
-    // Members run different versions during an upgrade, and should not for long.
+    // Members run different versions during an upgrade, but that should not last long.
     if (version !== this.meter.version && version !== VERSION) {
       this.#logger.warn({ version }, 'a peer runs another version');
     }
@@ -166,7 +171,7 @@ export class Peer {
     this.#changed.notifyAll();
   }
 
-  // For the streams.
+  // Callbacks for the streams.
 
   onEnd(stream: PeerStream, reason: string): void {
     for (const line of [this.#messages, this.#entries]) {
@@ -196,8 +201,8 @@ export class Peer {
   }
 
   /**
-   * Checks a request and passes it to its handler. Undefined: this version does not know it.
-   * Rejects with MalformedMessageError.
+   * Checks a request and passes it to its handler. `request` is undefined if this version does not
+   * know its type. Rejects with MalformedMessageError.
    */
   async answer(request: PeerMessage['request']): Promise<PeerMessage['response']> {
     const requests = this.requests();
@@ -224,14 +229,14 @@ export class Peer {
     }
   }
 
-  // The connections of this member.
+  // The connections that this member opens.
 
   /** Runs until `close`. */
   async #keepConnected(line: Line): Promise<void> {
     const { signal } = this.#closing;
     const clock = new SystemClock();
     let failures = 0;
-    /** Failures in a row while the peer should have run. */
+    /** Consecutive failures while the peer was expected to be running. */
     let unexpected = 0;
     while (!signal.aborted) {
       const url = this.urls[failures % this.urls.length] as string;
@@ -242,7 +247,8 @@ export class Peer {
         unexpected = 0;
       } catch (thrown) {
         failures++;
-        // A peer that has answered runs. It closes its port once more when it becomes a member.
+        // A peer that has answered is running, so restart the count. A joining peer closes its port
+        // once more when it becomes a member.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);
@@ -253,7 +259,7 @@ export class Peer {
     }
   }
 
-  /** Resolves when the connection has ended. Rejects when there was none. */
+  /** Resolves when the connection has closed. Rejects if it could not be established. */
   async #connect(line: Line, url: string): Promise<void> {
     const { id, options } = this;
     const dialed = await dial(url, options, this.#closing.signal);

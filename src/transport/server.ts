@@ -25,15 +25,15 @@ import { hostOf, PEER_URL } from './peer-urls.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
 
-/** The peer port of a member, or of a replica that is no member yet. */
+/** Options for the peer port of a member, or of a replica that is not a member yet. */
 export interface PeerPortOptions {
-  /** `http://host:port` or https. Port 0 takes a free one. */
+  /** `http://host:port` or https. Port 0 selects a free port. */
   readonly listenUrls: readonly string[];
   /** For the https URLs. */
   readonly tls?: ServerTls | null;
-  /** Connections that no member uses are closed when there are too many. */
+  /** Above this limit, connections that no member is using are closed. */
   readonly maxConnections?: number;
-  /** The budget of the clients. Callers are charged to it until they are known to be members. */
+  /** The clients' memory budget. Callers are charged to it until they are known to be members. */
   readonly budget?: MemoryBudget;
   /** Only in a self-managed cluster. */
   readonly join?: JoinHandler | undefined;
@@ -46,7 +46,7 @@ export interface PeerServerOptions extends PeerPortOptions {
 }
 
 export interface PeerServer {
-  /** The URLs, with the ports that were really bound. */
+  /** The URLs, with the ports that were actually bound. */
   readonly addresses: readonly string[];
   /** Closes all connections. */
   close(): Promise<void>;
@@ -54,11 +54,14 @@ export interface PeerServer {
 
 /** A snapshot chunk of 1 MiB must not wait for window updates on a slow link. */
 const WINDOW_BYTES = 4 * 1024 * 1024;
-/** Members that are connected ping each other when they are silent. */
+/**
+ * How long a connection may be silent before the server pings it. Connected members also ping each
+ * other when a connection is silent.
+ */
 const KEEPALIVE_MS = 10_000;
 /**
- * The same reason to reject a caller is logged once in this time. The caller repeats its calls
- * until an operator has helped it.
+ * Each reason for rejecting a caller is logged at most once per this interval, because the caller
+ * keeps retrying until an operator fixes the problem.
  */
 const QUIET_MS = 600_000;
 
@@ -77,7 +80,10 @@ export function startPeerServer(
   ]);
 }
 
-/** Answers other replicas while this one is no member. @throws ListenError */
+/**
+ * Answers other replicas while this replica is not a member yet.
+ * @throws ListenError
+ */
 export function startJoiningMemberServer(
   own: Pick<PeerOptions, 'logger' | 'secret'>,
   options: PeerPortOptions,
@@ -111,7 +117,7 @@ async function openPeerPort(
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
     budget,
-    // Members have their own, so that consensus never waits for clients.
+    // Members have a separate budget, so that consensus never waits for clients.
     memberBudget: new MemoryBudget({
       limitBytes: 16 * MAX_MESSAGE_BYTES,
       logger,
@@ -122,8 +128,8 @@ async function openPeerPort(
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
   });
-  // The connection of a member is authenticated and has an open call, so strangers cannot displace
-  // it.
+  // A member's connection is authenticated and has an open call, so unauthenticated clients cannot
+  // displace it.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {
@@ -155,8 +161,8 @@ async function openPeerPort(
   const listeners = await openListeners(options.listenUrls, onConnection, acceptor, connections);
   return {
     addresses: listeners.addresses,
-    // Open calls are not awaited: for its peers a member that stops is one that crashes, and they
-    // repeat their messages.
+    // Open calls are not awaited. Peers treat a member that stops like one that crashed, and resend
+    // their messages.
     close: () => {
       listeners.stop();
       return listeners.destroy();

@@ -8,21 +8,20 @@ import { decodeMessage, encodeArgs, receivedReply, type RpcName, type Rpcs } fro
 import type { PeerMeter } from './peer-meters.js';
 
 /**
- * Limits of the requests in one direction that have no response yet. A single request may be
- * larger.
+ * Limits on the requests in flight in one direction. A single request may exceed the byte limit.
  */
 export const MAX_OPEN_BYTES = 64 * 1024 * 1024;
 const MAX_OPEN_REQUESTS = 10_000;
 
 /**
- * The other end has so long to introduce itself. It may have to ask its peers whether this member
- * belongs to the cluster.
+ * How long the other end may take to introduce itself. It may first have to ask its peers whether
+ * this member belongs to the cluster.
  */
 const INTRODUCTION_MS = 10_000;
 
 /**
- * A gRPC stream as one end sees it: a call to the server of the peer, or a call of the peer to this
- * server.
+ * One end of a gRPC stream. The stream is either a call to the peer's server or a call from the
+ * peer to this server.
  */
 export interface MessageStream {
   send(message: Uint8Array): unknown;
@@ -33,8 +32,8 @@ export interface MessageStream {
 interface StreamPeer {
   readonly meter: PeerMeter;
   /**
-   * Handles a request; undefined: this version does not know it. Rejects only with
-   * MalformedMessageError.
+   * Handles a request. `request` is undefined if this version does not know its type. Rejects only
+   * with MalformedMessageError.
    */
   answer(request: PeerMessage['request']): Promise<PeerMessage['response']>;
   /** The peer has sent a malformed request or response, and the stream is closed. */
@@ -52,7 +51,7 @@ const SILENT: CallStatus = {
 
 interface OpenRequest {
   readonly name: RpcName;
-  /** 0 if consensus is not involved. */
+  /** The term of the request, or 0 if it is not a consensus request. */
   readonly term: number;
   readonly sizeBytes: number;
   settle(reply: object | null): void;
@@ -60,8 +59,8 @@ interface OpenRequest {
 
 /**
  * One end of a stream between two members (proto/raft.proto). Both ends send requests, and a reply
- * counts whenever it arrives. There is no timeout: a connection ends when the other end does not
- * respond any more, and with it all its requests.
+ * is accepted however late it arrives. Requests have no timeout. Instead, the connection closes
+ * when the other end stops responding, which ends all of its requests.
  */
 export class PeerStream {
   isOver = false;
@@ -75,8 +74,8 @@ export class PeerStream {
   readonly #timer = setTimeout(() => this.close(SILENT), INTRODUCTION_MS).unref();
 
   /**
-   * @param onIntroduction called with the first message of the peer. It calls `begin`, or closes
-   *   the stream
+   * @param onIntroduction called with the peer's first message. It must call `begin` or close the
+   *   stream
    */
   constructor(
     private readonly stream: MessageStream,
@@ -87,15 +86,15 @@ export class PeerStream {
     this.stream.send(PeerMessage.encode({ introduction }));
   }
 
-  /** Requests may follow. */
+  /** Completes the handshake. Requests are allowed from now on. */
   begin(peer: StreamPeer): void {
     clearTimeout(this.#timer);
     this.#peer = peer;
   }
 
   /**
-   * Resolves to the reply. Resolves to null when there is none, when the connection ends, and when
-   * too many requests are open.
+   * Resolves to the reply. Resolves to null if the peer reports a failure, if the connection
+   * closes, or if too many requests are in flight.
    */
   call<N extends RpcName>(name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
     const number = ++this.#lastNumber;
@@ -144,9 +143,9 @@ export class PeerStream {
   }
 
   /**
-   * A malformed message costs its sender the stream, and nothing else.
+   * A malformed message closes its stream, and has no other effect.
    *
-   * @throws every other error
+   * @throws any other error
    */
   #closeIfMalformed(error: unknown): void {
     if (!(error instanceof MalformedMessageError)) throw error;
@@ -159,7 +158,7 @@ export class PeerStream {
     this.onEnd(status.message);
   }
 
-  /** Called when the stream has ended. May be called again. */
+  /** Called when the stream has ended. Safe to call more than once. */
   onEnd(reason: string): void {
     if (this.isOver) return;
     this.isOver = true;
@@ -214,14 +213,14 @@ export class PeerStream {
 }
 
 /**
- * The open requests in one direction. Those of the receiver are never more than those of the
- * sender, so a correct peer keeps the limits.
+ * Counts the requests in flight in one direction. The receiver never counts more requests than the
+ * sender does, so a correct peer never exceeds the receiver's limits.
  */
 class Load {
   #requests = 0;
   #bytes = 0;
 
-  /** Returns false, and adds nothing, when there are too many. */
+  /** Counts a request. Returns false, without counting it, if it would exceed a limit. */
   add(sizeBytes: number): boolean {
     const isFull = this.#requests >= MAX_OPEN_REQUESTS || this.#bytes + sizeBytes > MAX_OPEN_BYTES;
     if (isFull && this.#requests > 0) return false;

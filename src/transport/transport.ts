@@ -53,7 +53,7 @@ export class GrpcTransport implements Transport, PeerClient {
     }
   }
 
-  /** A member that has connected. This member may not know its URLs yet. */
+  /** Returns the Peer for a member that has connected. This member may not know its URLs yet. */
   peerOf(id: MemberId): Peer {
     return this.#peers.get(id) ?? this.#setPeer(id, []);
   }
@@ -70,7 +70,7 @@ export class GrpcTransport implements Transport, PeerClient {
     return peer;
   }
 
-  /** Open and later calls resolve to null. */
+  /** Closes all connections. Calls in flight and later calls resolve to null. */
   close(): void {
     this.setPeers([]);
   }
@@ -142,7 +142,10 @@ export async function describeCluster(
   return description;
 }
 
-/** Makes one call on a connection of its own, without naming a member. Rejects with the reason. */
+/**
+ * Makes one call on a dedicated connection, without identifying as a member. Rejects with the
+ * reason if the call fails.
+ */
 export async function callOnce(
   url: string,
   security: PeerSecurity,

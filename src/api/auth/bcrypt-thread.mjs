@@ -1,4 +1,5 @@
-// The thread of bcrypt.ts. It is JavaScript, so that it also starts from the sources.
+// The worker thread for bcrypt.ts. It is plain JavaScript so that it can also be started from the
+// source tree, without a build.
 import { parentPort } from 'node:worker_threads';
 import { compareSync, hashSync } from 'bcryptjs';
 

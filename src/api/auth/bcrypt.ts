@@ -4,12 +4,12 @@ import { fileURLToPath } from 'node:url';
 import type { Worker } from 'node:worker_threads';
 import { startThread } from '../../lib/threads.js';
 
-/** It is beside this module: in src and in dist/program. */
+/** The file is next to this module, both in src and in dist/program. */
 const THREAD_FILE = 'bcrypt-thread.mjs';
 
 /** Computes bcrypt in a thread, because a hash takes about 0.1 s. One call at a time. */
 export class Bcrypt {
-  /** Started with the first password. */
+  /** The thread starts when the first password is hashed or compared. */
   #thread: Worker | null = null;
 
   hash(password: string, cost: number): Promise<string> {

@@ -1,8 +1,9 @@
 /*
  * `--initial-root-password-file`: creates the user root and enables authentication, with the three
- * commands that an administrator would use. So it also works while a cluster waits for a member, or
- * has one of 0.2.0. The auth revision shows which command is next, so any member can continue after
- * a crash, and several can work at once (docs/decisions/0041).
+ * commands that an administrator would use. It therefore works even while the cluster is waiting
+ * for a member, or has a member that runs 0.2.0. The auth revision shows which command is next, so
+ * any member can continue after a crash, and several members can do this concurrently
+ * (docs/design/backups.md).
  */
 import { type AuthView, ROOT } from '../../kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';
@@ -33,7 +34,7 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<boolea
   while (!member.auth.view.isEnabled) {
     if (member.isStopped) return new Promise(() => undefined);
     try {
-      // A member that lags behind must not enable what an administrator has disabled since.
+      // A lagging member must not re-enable authentication after an administrator disabled it.
       await member.linearizableRead();
       const operation = nextOperation(member.auth.view);
       if (operation === null) break;

@@ -25,14 +25,17 @@ export interface JwtTokenOptions {
   readonly now?: () => number;
 }
 
-/** Valid tokens in the cache. */
+/** The maximum number of valid tokens in the cache. */
 const MAX_KNOWN = 10_000;
-/** Their characters. A user can make any number of long ones, with spaces in the signature. */
+/**
+ * The maximum total length of the cached tokens, in characters. A user can create any number of
+ * long valid tokens by adding spaces to the signature.
+ */
 const MAX_KNOWN_LENGTH = 16 * 1024 * 1024;
 
 interface Known {
   readonly caller: Credentials;
-  /** Milliseconds since 1970; Infinity for a token without an end. */
+  /** The expiry in milliseconds since 1970, or Infinity if the token never expires. */
   readonly endsAt: number;
 }
 
@@ -49,11 +52,11 @@ export class JwtTokens implements TokenScheme {
     sizeCalculation: (_known, token) => token.length,
   });
   /**
-   * One signature is verified and one is made at a time, in the thread pool that the disk also
-   * needs.
+   * Signatures are verified one at a time and created one at a time, because both use the thread
+   * pool that disk I/O also needs.
    */
   readonly #verifying = new LoginQueue();
-  /** Apart from the other queue, which must not wait for a leader. */
+  /** Signing has its own queue, because verification must not wait for a leader. */
   readonly #signing = new LoginQueue();
   readonly #reads: SharedReads;
   readonly #now: () => number;

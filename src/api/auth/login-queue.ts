@@ -6,17 +6,22 @@ import { withoutPort } from '../../net/peer-address.js';
 import type { UnaryContext } from '../../rpc/handlers.js';
 import { CONTEXT_CANCELED, StatusError } from '../errors.js';
 
-/** What a queue needs of a call. It sets the listener of `onCancel` while the call is in it. */
+/** The part of a call that the queue uses. The queue owns `onCancel` while the call is queued. */
 export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 
-/** Work calls `endTurn` if it does something expensive. Otherwise similar calls follow at once. */
+/**
+ * A job calls `endTurn` if it does something expensive. Otherwise the turn continues with similar
+ * calls.
+ */
 export type Work<T> = (endTurn: () => void) => Promise<T>;
 
-/** One error for all calls: thousands can be cancelled at once, and a stack trace takes time. */
+/**
+ * All calls share one error, because thousands can be cancelled at once and stack traces are slow.
+ */
 const CANCELLED = new StatusError(CONTEXT_CANCELED);
 /** A turn also ends after this number of cheap jobs. */
 const JOBS_PER_TURN = 100;
-/** Connections that are remembered for wrong credentials. */
+/** The maximum number of connections that are remembered as having sent wrong credentials. */
 const MAX_FAILED = 10_000;
 
 interface Job {
@@ -33,22 +38,23 @@ interface Connection {
 
 /**
  * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
- * delays mostly its own sender. Turns rotate on four levels: among hosts; between the connections
- * of a host that have sent wrong credentials and its others; among groups; among connections.
+ * delays mostly its own sender. Turns rotate on four levels: first among hosts, then between a
+ * host's connections that have sent wrong credentials and its other connections, then among groups,
+ * and finally among connections.
  *
- * The queue has no limit that a flood could reach: the memory of a call is charged to its
- * connection, and a cancelled call leaves at once.
+ * The queue has no size limit that a flood could exhaust. Instead, the memory of a call is charged
+ * to its connection, and a cancelled call is removed immediately.
  */
 export class LoginQueue {
   readonly #connections = new Map<string, Connection>();
-  /** Each of `#connections` is in it once, or has the running job. */
+  /** Each entry of `#connections` is in this queue exactly once, unless its job is running. */
   readonly #queue = new FairQueue<Connection>();
   readonly #failed = new LRUCache<string, true>({ max: MAX_FAILED });
   #isRunning = false;
 
   /**
-   * Runs `work` in its turn. Rejects if the call is cancelled. Work that has begun runs to its end
-   * all the same, and keeps the others waiting.
+   * Runs `work` in its turn. Rejects if the call is cancelled. A job that has already started still
+   * runs to completion, and the other jobs wait for it.
    *
    * @param group connections whose next jobs have the same group share a turn
    */
@@ -105,7 +111,7 @@ export class LoginQueue {
     this.#isRunning = false;
   }
 
-  /** Puts the connection into the groups of its next job. Forgets it if it has none. */
+  /** Queues the connection under the groups of its next job, or removes it if it has no jobs. */
   #place(connection: Connection): void {
     const { address } = connection;
     const [next] = connection.jobs;

@@ -17,11 +17,15 @@ const DEFAULT_PASSWORD_COST = 10;
 const MIN_COST = 4;
 const MAX_COST = 31;
 /**
- * Hashes with a higher cost than this and than `--bcrypt-cost` match no password. All logins wait
- * while one is computed: about two seconds at this cost, and days at the highest.
+ * A hash whose cost exceeds both this value and `--bcrypt-cost` matches no password. All logins
+ * wait while a hash is computed, which takes about two seconds at this cost and days at the maximum
+ * cost.
  */
 const MAX_FOREIGN_COST = 14;
-/** The cost, and the salt with the digest. Like etcd, it ignores the variant and what follows. */
+/**
+ * Captures the cost, then the salt and digest. As in etcd, the variant and any trailing text are
+ * ignored.
+ */
 const HASH = /^\$2[a-z]?\$(\d\d)\$([./A-Za-z0-9]{53})/;
 
 const TOO_LONG: CallStatus = {
@@ -29,7 +33,7 @@ const TOO_LONG: CallStatus = {
   message: 'bcrypt: password length exceeds 72 bytes',
 };
 
-/** Passwords that are remembered as right. */
+/** The maximum number of correct passwords in the cache. */
 const MAX_VERIFIED = 1_000;
 
 /** Counters for the metrics. */
@@ -43,11 +47,12 @@ export function noPassword(): KvError {
 }
 
 /**
- * Hashes and verifies passwords with bcrypt, as etcd does. One at a time, so that they never take
- * more than one processor core.
+ * Hashes and verifies passwords with bcrypt, as etcd does. It handles one password at a time, so it
+ * never uses more than one processor core.
  *
- * Nothing depends on a password before its turn, and in its turn a wrong one is always hashed and
- * counted. So neither an early answer nor a missing one tells a caller anything for free.
+ * A password is not examined before its turn, and a wrong password is always hashed and counted in
+ * its turn. A caller therefore cannot test a guess cheaply by checking whether the response comes
+ * early.
  */
 export class Passwords {
   readonly counts = { failed: 0 };
@@ -55,12 +60,14 @@ export class Passwords {
   readonly #reads: SharedReads;
   readonly #bcrypt = new Bcrypt();
   /**
-   * Digests of right passwords with their hashes. Without them it would take minutes until
-   * thousands of clients have logged in again after the restart of a member.
+   * Digests of correct passwords together with their hashes. Without this cache, it would take
+   * minutes for thousands of clients to log in again after a member restarts.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
   readonly #secret = randomBytes(32);
-  /** Stands in for a missing or unusable hash, so that it takes as long as a wrong password. */
+  /**
+   * Replaces a missing or unusable hash, so that the check takes as long as for a wrong password.
+   */
   readonly #unknownHash: string;
 
   /** @param cost as etcd's `--bcrypt-cost`, 4 to 31 */
@@ -86,12 +93,12 @@ export class Passwords {
     return this.#verify(name, password, call, this.#reads.fromNow());
   }
 
-  /** Like `verify`, but it needs no leader. So it may accept a password that was changed. */
+  /** Like `verify`, but needs no leader. It may therefore accept an outdated password. */
   verifyLocally(name: string, password: string, call: WaitingCall): Promise<Authenticated> {
     return this.#verify(name, password, call, () => Promise.resolve());
   }
 
-  /** @param read waits until this member has the users that count */
+  /** @param read waits until this member's users are sufficiently up to date */
   #verify(
     name: string,
     password: string,
@@ -109,20 +116,21 @@ export class Passwords {
       const { peerAddress } = call;
       this.counts.failed++;
       this.#queue.onFailed(call);
-      // bcrypt limits the number of these lines.
+      // This warning needs no rate limit, because bcrypt already limits how often it can occur.
       this.logger.warn({ user: shortText(name), peerAddress }, 'authentication failed');
       throw user?.hasPassword === false ? noPassword() : authFailed();
     });
   }
 
   /**
-   * Connections that ask for the same user share a turn, so guesses for one hardly delay others.
+   * Connections that log in as the same user share a turn, so that guessing one user's password
+   * barely delays other users.
    */
   #inTurn<T>(name: string, call: WaitingCall, work: Work<T>): Promise<T> {
     return this.#queue.run(call, work, shortText(name));
   }
 
-  /** Root can store any text as a hash, and so can a backup. */
+  /** The stored hash must be validated, because root or a backup can supply arbitrary text. */
   #usableHash(name: string, stored: string): string {
     const [, digits = '', rest = ''] = HASH.exec(stored) ?? [];
     const cost = Number(digits);
@@ -135,7 +143,8 @@ export class Passwords {
   }
 
   async #matches(password: string, hash: string, endTurn: () => void): Promise<boolean> {
-    // A character has at least one byte. One more keeps a surrogate pair at the end complete.
+    // Every character takes at least one byte. The extra character avoids splitting a surrogate
+    // pair at the limit.
     const used = password.slice(0, MAX_PASSWORD_BYTES + 1);
     const digest = createHmac('sha256', this.#secret).update(`${hash} ${used}`).digest('base64');
     if (this.#verified.get(digest)) return true;

@@ -9,7 +9,7 @@ export class SharedReads {
 
   constructor(private readonly member: Pick<MemberApi, 'linearizableRead'>) {}
 
-  /** Call it when a call arrives. Its result waits for a read that has begun since then. */
+  /** Call this when a call arrives. The returned function waits for a read that started later. */
   fromNow(): (endTurn: () => void) => Promise<void> {
     const tooOld = this.#latest;
     return (endTurn) => {

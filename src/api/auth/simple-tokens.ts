@@ -32,15 +32,15 @@ export interface TokenScheme {
     call: WaitingCall & Pick<CallContext, 'remainingMs'>,
   ): Promise<IssuedToken>;
   /**
-   * Returns the user of a token; null: the token is not valid. A promise only if it has to wait,
-   * since every call comes through here. It rejects if the call is cancelled.
+   * Returns the user of a token, or null if the token is invalid. Every call passes through here,
+   * so it returns a promise only if it has to wait. The promise rejects if the call is cancelled.
    */
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null>;
 }
 
 /**
- * etcd's simple tokens: random texts that every member receives in the log. The log holds only a
- * digest of them.
+ * etcd's simple tokens, which are random strings that are replicated to every member through the
+ * log. The log holds only their digests.
  */
 export class SimpleTokens implements TokenScheme {
   readonly #unknown = new LoginQueue();

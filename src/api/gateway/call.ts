@@ -35,7 +35,7 @@ export class GatewayCall implements UnaryContext {
     this.peerAddress = this.#connection.peerAddress;
     this.writer = new ResponseWriter(response, this.memory, onError);
     this.#begunAt = meter.begin();
-    // Writing to a client that has disconnected is no error.
+    // A write to a client that has disconnected is not an error.
     response.on('error', () => undefined);
     response.once('close', () => {
       if (this.setOver(Status.CANCELLED)) this.#onCancel?.();
@@ -58,7 +58,10 @@ export class GatewayCall implements UnaryContext {
     this.#onCancel = listener;
   }
 
-  /** Sets whether `too many requests` would be true: nothing was executed, and nothing will be. */
+  /**
+   * Sets whether the call may be rejected with `too many requests`. That status promises that
+   * nothing was executed and nothing will be.
+   */
   setRejectable(isRejectable: boolean): void {
     const reject = (): void => {
       this.budget.hold(0);
@@ -68,8 +71,9 @@ export class GatewayCall implements UnaryContext {
   }
 
   /**
-   * Passes on the parts of the body in the turns of the client. `take` returns the steps of its
-   * work. Resolves at the end of the body or of the call. Rejects when `take` throws.
+   * Passes each chunk of the body to `take` during the client's scheduler turns. `take` returns an
+   * iterator over the steps of its work. Resolves when the body or the call ends, and rejects if
+   * `take` throws.
    */
   async receive(take: (part: Buffer) => Iterator<void, void>): Promise<void> {
     const { request } = this;

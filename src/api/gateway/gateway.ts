@@ -41,16 +41,16 @@ const HEADERS = {
 };
 
 /**
- * How much larger than the encoded message its JSON may be: base64 adds a third, names and escape
- * sequences the rest.
+ * How much larger the JSON may be than the encoded message. Base64 adds a third, and field names
+ * and escape sequences account for the rest.
  */
 const JSON_FACTOR = 2;
 const JSON_OVERHEAD_BYTES = 64 * 1024;
-/** The credentials of a larger request are checked before its body is read. */
+/** If a request is larger than this, its credentials are checked before its body is read. */
 const MAX_ANONYMOUS_BYTES = 64 * 1024;
 /**
- * The limit for one object in the body of a stream. It is parsed again with each part of the body
- * that arrives.
+ * The size limit for one object in the body of a stream. An incomplete object is parsed again each
+ * time another chunk arrives.
  */
 const MAX_OBJECT_BYTES = 16 * 1024;
 const BETWEEN_OBJECTS = /(?<=\})\s*(?=\{)/;
@@ -98,7 +98,7 @@ export class Gateway {
     this.#open.add(call);
     response.once('close', () => this.#open.delete(call));
     try {
-      // It waits for an event, as `drain` has to know.
+      // The listener tells `drain` that this call is waiting for an event.
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);
@@ -139,7 +139,10 @@ export class Gateway {
     if (!call.budget.isCancelled) listener.onEnd();
   }
 
-  /** So that a large body is charged to its user. Callers without credentials are evicted first. */
+  /**
+   * Authenticates the caller early so that a large body is charged to its user. This matters
+   * because unauthenticated clients are evicted first.
+   */
   #authenticateEarly(call: GatewayCall): void {
     if (call.memory.isAuthenticated) return;
     const table = this.options.tables.find(({ authenticate }) => authenticate);
@@ -171,15 +174,15 @@ export class Gateway {
       if (call.memory.budget.scheduler.isOver) yield;
       if (!call.budget.isCancelled) onMessage(message);
     }
-    // A rejected call must release its body, also if the client sends nothing more.
+    // A rejected call must release its body, even if the client sends nothing more.
     call.response.once('close', () => body.take());
     await call.receive(append);
     await call.memory.finish(pass());
   }
 
   /**
-   * Reads a body with any number of messages. It need not end: each message is passed on as soon as
-   * it is complete.
+   * Reads a body with any number of messages. The body may never end, so each message is passed on
+   * as soon as it is complete.
    */
   async #receiveObjects(
     method: Method,
@@ -195,7 +198,7 @@ export class Gateway {
       const text = rest + part.toString('latin1');
       const objects = text.split(BETWEEN_OBJECTS);
       call.budget.hold(text.length);
-      // A copy, because a part of a string keeps the whole in memory.
+      // Copy the text, because a substring keeps the whole original string in memory.
       rest = Buffer.from(objects.pop() ?? '', 'latin1').toString('latin1');
       for (const object of objects) {
         if (call.budget.isCancelled) return;
@@ -222,7 +225,7 @@ export class Gateway {
   }
 }
 
-/** @throws if a small reply cannot be converted. The call is not over then */
+/** @throws if a small reply cannot be converted. The call stays open in that case */
 function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
   const { request, response, writer } = call;
   const json = jsonOf(method.response, reply);

@@ -18,19 +18,22 @@ export class JsonError extends StatusError {
 }
 
 /**
- * The limit for the values in one text. More would block the event loop for long. An operation of a
- * transaction has about five.
+ * The limit for the values in one text. Parsing more would block the event loop for too long. One
+ * operation of a transaction has about five values.
  */
 const MAX_VALUES = 50_000;
-/** Before each value, except the first one, stands one of these characters. */
+/** Every value except the first is preceded by one of these characters. */
 const SEPARATORS = Buffer.from(',[{');
-/** The limit for messages within messages. Each level copies all levels within it. */
+/** The maximum nesting depth of messages. Encoding each level copies all the levels inside it. */
 const MAX_DEPTH = 64;
 
-/** A string, which is a name if a colon follows. It need not end, so nothing is read twice. */
+/**
+ * Matches a string, which is a property name if a colon follows. The closing quote is optional, so
+ * that no text is scanned twice.
+ */
 const STRING_OR_NAME = /"([^"\\]*(?:\\.[^"\\]*)*)"?(\s*:)?/gs;
 const STRING_OR_NUMBER = /"[^"\\]*(?:\\.[^"\\]*)*"|-?\d[\d.eE+-]*/g;
-/** Every shorter number is exact in JavaScript. */
+/** Numbers with at most this many digits are exact in JavaScript. */
 const EXACT_DIGITS = 15;
 
 /** Parses JSON. Long numbers become strings, because they would be rounded. @throws JsonError */
@@ -54,13 +57,16 @@ export function parseJson(json: Buffer): unknown {
   }
 }
 
-/** All such names of one length collide in V8's table of names, also those of other requests. */
+/**
+ * Very long property names of equal length all collide in V8's string table, even across requests.
+ */
 function hasLongName(text: string): boolean {
   if (text.length <= MAX_HASHED_LENGTH) return false;
   let count = 0;
   for (const [, content = '', colon] of text.matchAll(STRING_OR_NAME)) {
     if (colon && content.length > MAX_HASHED_LENGTH) return true;
-    // More strings than names and values are a syntax error, at which parsing ends.
+    // A text with more strings than names plus values is invalid, and the parser stops at the
+    // error.
     if (++count > 2 * MAX_VALUES) break;
   }
   return false;
@@ -117,7 +123,7 @@ function writeMessage(
 
 function writeValue(writer: WireWriter, field: Field, json: unknown, depth: number): void {
   const { number, kind, message } = field;
-  // A zero value has a meaning there.
+  // In a repeated field or a oneof, a zero value is significant and must be encoded.
   const isPresent = field.isRepeated === true || field.oneof !== undefined;
   if (message) {
     const write = (inner: WireWriter, value: unknown): void =>
@@ -134,7 +140,7 @@ function writeValue(writer: WireWriter, field: Field, json: unknown, depth: numb
   }
 }
 
-/** The alphabet may be that of URLs, and the padding may be missing. */
+/** Also accepts the URL-safe alphabet, and text without padding. */
 function base64In({ name }: Field, text: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
   // Node.js ignores invalid characters.

@@ -4,24 +4,25 @@ import { asError } from '../../lib/errors.js';
 import { Fifo } from '../../lib/fifo.js';
 import { PIECE_BYTES } from './json.js';
 
-/** What a queued message needs besides its bytes. */
+/** The memory overhead of a queued message, in addition to its bytes. */
 const MESSAGE_BYTES = 512;
 
 interface QueuedMessage {
-  /** What is charged for it. */
+  /** The amount that is charged to the connection for this message. */
   readonly bytes: number;
   readonly text: Iterator<string, void>;
 }
 
 /**
- * Writes messages as JSON. They wait in their encoded form, which is smaller and may be shared with
- * other calls. They are converted in the turns of the client, and no faster than it reads.
+ * Writes messages as JSON. Messages are queued in their encoded form, which is smaller and may be
+ * shared with other calls. They are converted during the client's scheduler turns, and no faster
+ * than the client reads.
  */
 export class ResponseWriter {
   /** Called when all messages were sent. */
   onDrain: (() => void) | null = null;
   readonly #queue = new Fifo<QueuedMessage>();
-  /** The charge of the messages that were not sent completely. */
+  /** The bytes charged for messages that have not been sent completely. */
   #unsentBytes = 0;
   #isWriting = false;
   #end: (() => void) | null = null;

@@ -4,15 +4,15 @@ import type { TLSSocket } from 'node:tls';
 import { sendText } from './http-server.js';
 
 /**
- * Which HTTP requests are accepted. The restrictions are for web pages that a user of this network
- * visits.
+ * Which HTTP requests are accepted. The restrictions protect against web pages that someone in this
+ * network opens in a browser.
  */
 export interface HttpAccess {
   /** Other origins whose pages may send requests (`--cors`); `*` permits all. */
   readonly origins: ReadonlySet<string>;
   /**
-   * Accepted host names of all requests (`--host-whitelist`); `*` accepts any. Null: any, except
-   * from browsers.
+   * The host names that requests may use (`--host-whitelist`); `*` accepts any. Null accepts any
+   * name, except in requests from browsers.
    */
   readonly hosts: ReadonlySet<string> | null;
   /** The hosts in the URLs of this member, which are always accepted. */
@@ -53,9 +53,9 @@ export function admit(
 }
 
 /**
- * Protects against DNS rebinding: a page gives its own host name the address of this member, so
- * that the browser takes the member for the server of the page. With TLS this is impossible,
- * because the certificate of the member does not contain that name.
+ * Protects against DNS rebinding: a page points its own host name at this member's address, so that
+ * the browser treats the member as the page's own server. With TLS this is impossible, because the
+ * certificate of the member does not contain that name.
  */
 function isHostAccepted(
   { hosts, ownHosts }: HttpAccess,
@@ -71,9 +71,10 @@ function isHostAccepted(
 }
 
 /**
- * Whether a browser may have sent the request. To a name that was rebound, browsers send neither
- * `Sec-Fetch-*`, nor `Origin` with GET. But they always send `Accept-Language`. So does the fetch
- * function of Node.js, with `Sec-Fetch-Mode` alone, which no browser does.
+ * Whether a browser may have sent the request. After DNS rebinding, browsers send no `Sec-Fetch-*`
+ * headers, and no `Origin` with GET, but they always send `Accept-Language`. The fetch function of
+ * Node.js sends that header too. It can be recognized because, unlike any browser, it sends
+ * `Sec-Fetch-Mode` without `Sec-Fetch-Site`.
  */
 function isFromBrowser({ method, headers }: IncomingMessage): boolean {
   if (headers.origin !== undefined || headers['sec-fetch-site'] !== undefined) return true;

@@ -24,19 +24,25 @@ import {
 import { addressOf } from '../../net/peer-address.js';
 
 /**
- * A connection whose request makes no progress for this time is closed. Idle connections have no
- * limit, as in etcd.
+ * A connection whose request makes no progress for this long is closed. Idle connections have no
+ * timeout, as in etcd.
  */
 const STALL_MS = 60_000;
 
-/** Browsers send the cookies of all programs on this machine to localhost. */
+/**
+ * The limit is generous because browsers send localhost the cookies of every program on this
+ * machine.
+ */
 const MAX_HEADER_BYTES = 64 * 1024;
 
-/** What a string needs besides its characters. */
+/** The memory overhead of a string, in addition to its characters. */
 const STRING_BYTES = 32;
 
 const END_OF_HEADERS = Buffer.from('\r\n\r\n');
-/** A slice has few requests, and a body with many empty lines has few slices. */
+/**
+ * This size is a compromise. A slice holds only a few requests, and a body with many empty lines
+ * still yields few slices.
+ */
 const MIN_SLICE_BYTES = 128;
 
 const connections = new WeakMap<Socket, HttpConnection>();
@@ -46,7 +52,10 @@ export function connectionOf({ socket }: IncomingMessage): HttpConnection {
   return connections.get(socket) as HttpConnection;
 }
 
-/** A connection of HTTP/1.1. It has at most one request, so all that it holds belongs to that. */
+/**
+ * An HTTP/1.1 connection. It has at most one request in flight, so all its memory belongs to that
+ * request.
+ */
 export class HttpConnection implements ChargedConnection, Evictable, ServedConnection {
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
@@ -96,7 +105,7 @@ export class HttpServer {
   ) {
     // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
-    // Node must not answer any request by itself: only #onRequest notices pipelining.
+    // Node must not answer any request by itself, because only #onRequest detects pipelining.
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
     const options = { ...limits, requireHostHeader: false, IncomingMessage: RequestWithShortNames };
     this.#server = createServer(options, onRequest);
@@ -111,8 +120,8 @@ export class HttpServer {
     socket.allowHalfOpen = true;
     socket.once('close', () => connection.memory.close());
     this.#server.emit('connection', socket);
-    // Node's parser reads all requests in a chunk, also after the socket was destroyed. So it gets
-    // the chunk in slices.
+    // Node's parser reads all requests in a chunk, even after the socket was destroyed, so we pass
+    // it the chunk in slices.
     const parseInSlices = (chunk: Buffer): void => {
       for (let start = 0; start < chunk.length && !socket.destroyed;) {
         const found = chunk.indexOf(END_OF_HEADERS, start + MIN_SLICE_BYTES);
@@ -140,7 +149,7 @@ export class HttpServer {
     this.#busy.add(socket);
     connection.idleSince = Infinity;
     socket.setTimeout(STALL_MS);
-    // What the operating system has not taken stays in memory.
+    // Data that the operating system has not accepted yet stays in memory.
     onResponseEnded(response, () => memory.add(socket.writableLength));
     response.once('close', () => {
       socket.setTimeout(0);
@@ -154,7 +163,7 @@ export class HttpServer {
     const lacksHost = request.httpVersion === '1.1' && request.headers.host === undefined;
     if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
     else this.listener(request, response);
-    // After the handler has begun, so that /metrics does not count its own request.
+    // The request is charged after the handler has started, so that /metrics does not count itself.
     memory.add(STREAM_BYTES + headerBytesOf(request));
   }
 
@@ -169,9 +178,9 @@ export class HttpServer {
 }
 
 /**
- * Returns a listener for the data of a socket, which passes it to `onChunk` when it is its turn.
- * Until then the data is charged to `memory` and stays in the socket, so that the end of the
- * connection does not overtake it.
+ * Returns a listener for the data of a socket, which passes the data to `onChunk` in the
+ * connection's next turn. Until then the data is charged to `memory` and stays in the socket, so
+ * that the end of the connection does not overtake it.
  */
 function inTurns(
   socket: Socket,

@@ -23,7 +23,7 @@ export interface HttpListenerOptions {
   readonly tls?: ServerTls | null;
   /** No limit by default. */
   readonly connections?: ConnectionBudget;
-  /** What clients take is charged to it. May be shared with other ports. */
+  /** The budget to which the memory of clients is charged. Several ports may share it. */
   readonly budget?: MemoryBudget;
   readonly logger: Logger;
 }
@@ -41,8 +41,9 @@ export interface OpenListener {
   /** The URLs with the ports that were bound. */
   readonly addresses: readonly string[];
   /**
-   * Accepts no more connections and calls, and ends streams so that their clients connect to
-   * another member. Calls in progress have `graceMs` milliseconds to end. May be called twice.
+   * Shuts down gracefully. Stops accepting connections and calls, and ends streams so that their
+   * clients connect to another member. Calls in flight have `graceMs` milliseconds to finish. It is
+   * safe to call this twice.
    */
   close(graceMs: number): Promise<void>;
 }
@@ -70,9 +71,9 @@ export async function listenForHttp(options: HttpListenerOptions): Promise<OpenL
 }
 
 /**
- * Listens for gRPC and HTTP clients on the same ports. The first bytes of a connection show its
- * protocol, with TLS the result of ALPN. A client that can speak both versions of HTTP gets 1.1,
- * since gRPC clients offer only HTTP/2.
+ * Listens for gRPC and HTTP clients on the same ports. The protocol is detected from the first
+ * bytes of a connection or, with TLS, from the ALPN result. A client that can speak both versions
+ * of HTTP gets 1.1, since gRPC clients offer only HTTP/2.
  * @throws ListenError
  */
 export async function listenForClients(options: ClientListenerOptions): Promise<OpenListener> {
@@ -132,7 +133,7 @@ function choose(...supported: readonly string[]): (offered: readonly string[]) =
   return (offered) => supported.find((protocol) => offered.includes(protocol)) ?? null;
 }
 
-/** The first bytes of an HTTP/2 connection. No method of HTTP/1.1 begins so. */
+/** The first bytes of an HTTP/2 connection. No HTTP/1.1 method starts with them. */
 const HTTP2_START = Buffer.from('PRI ');
 
 function withDrain(

@@ -12,7 +12,7 @@ import { statusOf } from '../errors.js';
 
 interface ProbeReply {
   readonly status: number;
-  /** Sent as plain text, as in etcd, also if it is JSON. */
+  /** Sent as plain text, as in etcd, even if it is JSON. */
   readonly text: string;
 }
 
@@ -52,7 +52,7 @@ export function probes(
         );
       });
   const serializableRead = localRead(isRefusal);
-  // A member whose data are being replaced is not ready, but must not be restarted.
+  // A member whose data is being replaced is not ready, but must not be restarted.
   const anyAnswer = localRead((error) => isRefusal(error) || isRepair(error));
   const livenessRead: Check = async () => (member.isReplacingData ? undefined : anyAnswer());
   const nonLearner: Check = async () => {
@@ -77,7 +77,7 @@ export function probes(
     if (health && health.tolerance < 0) throw new Error('no majority of the voters stores entries');
   };
 
-  /** In etcd's order, then what only raftkv checks. */
+  /** etcd's checks come first, in etcd's order, followed by the checks that only raftkv has. */
   const readiness: ReadonlyMap<string, Check> = new Map([
     ['data_corruption', noCorruption],
     ['serializable_read', serializableRead],
@@ -116,7 +116,7 @@ export function probes(
   ]);
 }
 
-/** Whether the cluster can spare this member now, as for a restart. */
+/** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<ProbeReply> {
   const { serves, summary, findings } = judge(await member.describeMembers('recent'));
   if (!serves) return { status: 503, text: `${summary.message}\n` };
@@ -125,7 +125,7 @@ async function canStop(member: MemberApi): Promise<ProbeReply> {
   return { status: 503, text: `${summary.message}; ${findingText(needed)}\n` };
 }
 
-/** Why a check fails, as /health says it. Empty if it succeeds. */
+/** Returns why a check fails, in the format of /health, or an empty string if it succeeds. */
 function reasonOf(name: string, check: Check): Promise<string> {
   return check().then(
     () => '',
@@ -148,7 +148,7 @@ function isRepair(error: Error): boolean {
   return error instanceof MemberError && error.code === 'MEMBER_REPAIRING';
 }
 
-/** The probe that runs all of `checks`, and one for each. */
+/** Returns one probe that runs all `checks`, and one probe for each single check. */
 function checklist(path: string, checks: ReadonlyMap<string, Check>): [string, Probe][] {
   const all: Probe = (query) => {
     const excluded = query.getAll('exclude');
@@ -164,7 +164,7 @@ function checklist(path: string, checks: ReadonlyMap<string, Check>): [string, P
   return [[path, all], ...single];
 }
 
-/** The response has one line per check if one fails, or if the client wants it. */
+/** The response has one line per check if one fails, or if the client asks for `verbose`. */
 async function runChecks(
   checks: readonly (readonly [name: string, check: Check])[],
   query: URLSearchParams,

@@ -76,7 +76,7 @@ export function servedElsewhere(version: string): RequestListener {
   };
 }
 
-/** Answers for a replica that is no member yet. It is alive, and nothing else. */
+/** Handles requests for a replica that is not a member yet. Only the liveness probe succeeds. */
 export function waitingRoutes(
   options: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
   reason: () => string,
@@ -131,7 +131,7 @@ async function follow(
   return route(new URLSearchParams(query), response);
 }
 
-/** For people who open the address in a browser. The status is that of etcd. */
+/** The text for people who open the address in a browser. The status is 404, as in etcd. */
 function overview(pages: readonly string[]): string {
   return (
     '404 page not found\n\n' +

@@ -16,7 +16,7 @@ class AuditFileError extends RaftkvError {
 const MAX_FILE_BYTES = 100 * 1024 * 1024;
 /** How many renamed files are kept. */
 const KEPT_FILES = 5;
-/** Bytes that may wait for the disk. Further lines are lost. */
+/** The maximum number of bytes waiting to be written to disk. Further lines are dropped. */
 const MAX_WAITING_BYTES = 8 * 1024 * 1024;
 
 export interface AuditLogOptions {
@@ -33,7 +33,9 @@ export class AuditLog {
   readonly #file: ReturnType<typeof destination>;
   #fileBytes = 0;
   #isClosed = false;
-  /** A file that is closed while it is being reopened would stay open for ever. */
+  /**
+   * `close` waits for this, because a file that is closed while being reopened would never close.
+   */
   #reopened: Promise<unknown> = Promise.resolve();
 
   private constructor(private readonly options: AuditLogOptions) {
@@ -54,7 +56,7 @@ export class AuditLog {
   /** @throws AuditFileError when the file cannot be opened */
   static async open(options: AuditLogOptions): Promise<AuditLog> {
     try {
-      // pino throws when the process ends if it could not open a file.
+      // Try the file first, because pino throws at process exit if it could not open its file.
       const file = await open(options.path, 'a', 0o600);
       const { size } = await file.stat();
       await file.close();

@@ -9,7 +9,7 @@ import type { RequestSummary } from './request-summary.js';
 
 /**
  * Which successful calls are recorded: methods with the option `audit: ADMIN`, or also writes
- * (`all`). Rejected calls always are.
+ * (`all`). Rejected calls are recorded at both levels.
  */
 export type AuditLevel = 'changes' | 'all';
 
@@ -33,9 +33,9 @@ export interface AuditEntry {
   readonly about: RequestSummary;
 }
 
-/** The line for the calls of a user that are above the limit, since the last such line. */
+/** A log line that counts a user's calls that exceeded the limit since the previous such line. */
 export interface Omission {
-  /** Null for all callers that are no existing user. */
+  /** Null stands for all callers that are not existing users. */
   readonly user: string | null;
   readonly omitted: number;
 }
@@ -50,18 +50,24 @@ export interface AuditOptions {
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
- * Entries per user and hour for calls that need no permission, and for rejected ones. Without a
- * limit, anybody could fill the files of the log within minutes, and so remove all other entries.
+ * The maximum number of entries per user and hour for rejected calls and calls that need no
+ * permission. Without a limit, anybody could fill the log files within minutes and push out all
+ * other entries.
  */
 export const MAX_LIMITED_ENTRIES = 500;
-/** An entry counts once more for each such part of its names and keys. */
+/**
+ * An entry counts against the limit once per block of this many characters in its names and keys.
+ */
 const ENTRY_CHARACTERS = 256;
 const HOUR_MS = 3_600_000;
 const OMISSION_DELAY_MS = 10_000;
 
 /** Decides which calls the audit log contains. */
 export class Audit {
-  /** By user: the limited entries of this hour, and the calls for the next Omission. */
+  /**
+   * Per user, the entries counted against this hour's limit, and the calls omitted since the last
+   * Omission.
+   */
   readonly #used = new Map<string | null, number>();
   readonly #omitted = new Map<string | null, number>();
   #hour = 0;
@@ -115,7 +121,10 @@ export class Audit {
     this.#writeOmissions();
   }
 
-  /** Whether the call is one of an administrator, or a permitted write of a user who may write. */
+  /**
+   * Whether the call comes from an administrator, or is a permitted write by a user with write
+   * access.
+   */
   #isPrivileged(user: string | null, { access, audit }: Method, failure: CallStatus | null) {
     const { view } = this.auth;
     if (failure === null && (access === 'ROOT' || !view.isEnabled)) return true;

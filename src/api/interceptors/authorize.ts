@@ -18,12 +18,12 @@ const BEARER = /^Bearer +/i;
 
 type Access = Method['access'];
 
-/** What a message of a stream needs besides its bytes while its token is verified. */
+/** The memory overhead of a stream message that is waiting for its token to be verified. */
 const OVERHEAD_BYTES = 1024;
 
 /**
- * Null: the call may begin. A promise only if the decision has to wait, since every call comes
- * through here.
+ * Null means that the call may begin. Every call needs a decision, so it is a promise only if it
+ * has to wait.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 
@@ -46,7 +46,10 @@ export class Authorizer {
     this.#reads = new SharedReads(member);
   }
 
-  /** Sets `call.caller`, unless it is known, and returns why the caller may not make the call. */
+  /**
+   * Sets `call.caller` unless it is already known. Returns the status with which to reject the
+   * call, or null.
+   */
   checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     const { name, access } = method;
     // Clients may send their expired token when they log in again.
@@ -57,7 +60,8 @@ export class Authorizer {
   }
 
   /**
-   * Only reports valid credentials to the connection. The request is checked when it is complete.
+   * Tells the connection who the caller is, if the credentials are valid, and rejects nothing. The
+   * request is authorized later, when it is complete.
    */
   authenticate(call: CallContext): () => void {
     let onCancel: (() => void) | null = null;
@@ -74,7 +78,7 @@ export class Authorizer {
     return () => onCancel?.();
   }
 
-  /** @param known the caller, if it is known from the start: inside the process */
+  /** @param known the caller, if it is already known because the call comes from this process */
   check(
     method: Method,
     call: CallContext,
@@ -82,7 +86,7 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
-    // A member tells how it is doing even when it cannot apply entries.
+    // A member reports its status even when it cannot apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
     if (isDiagnostic || !this.member.auth.isBehind) {
       return this.#decide(access, call, known, waiting);
@@ -137,12 +141,12 @@ export class Authorizer {
 }
 
 /**
- * The messages of a stream. The caller is authorized for each, since a token can expire. They keep
- * their order.
+ * Authorizes each message of a stream separately, because a token can expire. The messages stay in
+ * order.
  */
 export class AuthorizedMessages implements WaitingCall {
   readonly #known: Credentials | null | undefined;
-  /** The message that is being authorized, after those before it. */
+  /** Resolves when the latest message, and all messages before it, have been handled. */
   #last: Promise<void> | null = null;
   #isOver = false;
   #onCancel: (() => void) | null = null;

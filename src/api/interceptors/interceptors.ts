@@ -36,8 +36,8 @@ export const HAS_LEADER = 'hasleader';
 /** Metadata key of etcd's clients with the version of their API, such as `3.7`. */
 const CLIENT_API_VERSION = 'client-api-version';
 /**
- * Clients choose the version, and each needs memory. Further ones, and other texts, are counted as
- * `other`.
+ * The maximum number of versions that are counted separately. Clients choose the version string,
+ * and each one takes memory. Further versions and malformed strings are counted as `other`.
  */
 const MAX_VERSIONS = 100;
 const VERSION = /^[\w.+-]{1,32}$/;
@@ -56,8 +56,8 @@ export type ClientRequests = ReadonlyMap<
 >;
 
 /**
- * What happens before and after each call of a client, whatever its method. The counterpart of
- * gRPC's server interceptors.
+ * Runs the logic that applies before and after every client call, for all methods. This is the
+ * counterpart of gRPC's server interceptors.
  */
 export class Interceptors {
   readonly #clientRequests = new Map<string, { unary: number; stream: number }>();
@@ -69,8 +69,8 @@ export class Interceptors {
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
-    // A restore of etcd breaks every connection. Clients such as Patroni read their keys again only
-    // then, and ignore the cancellation of a watch.
+    // Restoring etcd breaks every connection, so a restore ends all streams here too. Clients such
+    // as Patroni re-read their keys only after a disconnect, and ignore a cancelled watch.
     parts.member.onRestored(() => {
       for (const abort of [...this.#aborts]) abort(SERVER_STOPPED);
     });
@@ -155,7 +155,7 @@ export class Interceptors {
         onOver(status);
         stream.end(status);
       };
-      /** Ends the stream although its handler has not. */
+      /** Ends the stream from outside its handler. */
       const abort = (status: CallStatus): void => {
         end(status);
         onCancel();

@@ -8,10 +8,10 @@ import type { MemberApi } from '../../member/api.js';
 const CHECKS_WITHOUT_LEADER = 4;
 
 /**
- * Ends streams that require a leader when the member has known none for some time. A stream may be
- * opened during an election: etcd's clients give up a watch for good when they are rejected, and
- * after the leader has died, many clients open their watches again at members that do not know the
- * next one yet.
+ * Ends streams that require a leader when the member has had no leader for some time. Opening a
+ * stream during an election is allowed, because etcd's clients abandon a watch permanently when it
+ * is rejected. After a leader fails, many clients reopen their watches on members that do not know
+ * the new leader yet.
  */
 export class LeaderMonitor {
   readonly #streams = new Set<() => void>();
@@ -23,7 +23,7 @@ export class LeaderMonitor {
     private readonly clock: Clock,
   ) {}
 
-  /** Calls `end` at most once. @returns removes the stream */
+  /** Calls `end` at most once. @returns a function that removes the stream */
   add(end: () => void): () => void {
     this.#streams.add(end);
     this.#stopChecking ??= every(this.clock, this.member.electionTimeoutMs, () => this.#check());

@@ -5,7 +5,7 @@ import type { Field, MessageType } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 
-/** The limit for the ranges of one request, and for the texts of one field. */
+/** The maximum number of ranges shown per request, and of strings shown per field. */
 const MAX_SHOWN = 16;
 /** Control characters and invalid UTF-8: keys that contain them are shown in base64. */
 const UNREADABLE = /[^\P{C}]|\ufffd/u;

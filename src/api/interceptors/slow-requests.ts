@@ -32,7 +32,7 @@ interface EndedCall {
   readonly idleMsBefore: number;
 }
 
-/** Logs slow calls, and says where their time went. */
+/** Logs slow calls with a breakdown of where the time was spent. */
 export class SlowRequests {
   readonly #log: LimitedLog;
   #idleMs = 0;
@@ -73,7 +73,8 @@ export class SlowRequests {
       outcome: STATUS_NAMES.get(failure?.code ?? Status.OK) ?? 'UNKNOWN',
       ...(failure && { reason: failure.message }),
     });
-    // Node.js reports a collection at the end of the turn in which it has happened.
+    // Defer the log line, because Node.js reports a garbage collection only at the end of the event
+    // loop turn.
     this.parts.clock.defer(() => this.#log.warn(method.path, details, 'request took too long'));
   }
 }

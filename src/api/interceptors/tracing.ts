@@ -22,7 +22,9 @@ const SERVER_ERRORS: ReadonlySet<Status> = new Set([
 const TRACE_PARENT =
   /^(?!ff)[\da-f]{2}-(?!0{32})([\da-f]{32})-(?!0{16})([\da-f]{16})-([\da-f]{2})(-|$)/;
 
-/** Traces calls (`--enable-distributed-tracing`). The spans are those of etcd's gRPC server. */
+/**
+ * Traces calls (`--enable-distributed-tracing`). It creates the same spans as etcd's gRPC server.
+ */
 export class Tracing {
   /**
    * @param onSpan receives spans that have ended
@@ -34,8 +36,8 @@ export class Tracing {
   ) {}
 
   /**
-   * Returns the function that ends the trace; undefined: the call is not traced. A client that
-   * sends `traceparent` decides for its call.
+   * Returns the function that ends the trace, or undefined if the call is not traced. If the client
+   * sends `traceparent`, that header decides whether the call is sampled.
    */
   begin({ path }: Method, call: CallContext): ((status: CallStatus | null) => void) | undefined {
     const [, traceId, parentSpanId = '', flags = '0'] =

@@ -30,7 +30,7 @@ function fromBase64(text: string): string | null {
   return isValid ? Buffer.from(joined, 'base64').toString() : null;
 }
 
-/** etcdserverpb.Auth. Changes go through the log; of a password, the log holds only a hash. */
+/** etcdserverpb.Auth. Changes go through the log, which holds only the hashes of passwords. */
 export function authService(
   member: MemberApi,
   encoder: ResponseEncoder,
@@ -50,7 +50,7 @@ export function authService(
     return encoder.encode(revision, body);
   };
 
-  /** A change whose request is logged unchanged. */
+  /** A change whose request is written to the Raft log unmodified. */
   const change = <Request>(operation: AuthOperation, method: Method<Request, unknown>) =>
     unary(method, logger, (request, call) =>
       propose(operation, method.request.encode(request as Input<Request>), call),
@@ -88,7 +88,8 @@ export function authService(
   };
 
   /**
-   * Without a password the request contains the hash. If that is empty too, no password matches.
+   * If the request has no password, it contains the hash instead. If the hash is empty too, no
+   * password will match.
    */
   const newHash = async (
     request: AuthUserChangePasswordRequest,
@@ -98,7 +99,7 @@ export function authService(
     if (password !== '') return passwords.hash(name, password, call);
     const hash = fromBase64(hashedPassword);
     if (hash !== null) return hash;
-    // The errors of etcd, in its order.
+    // Return the same errors as etcd, in the same order.
     await member.linearizableRead(call);
     const user = member.auth.view.user(name);
     if (user === undefined) throw userNotFound();

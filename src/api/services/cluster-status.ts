@@ -19,7 +19,7 @@ import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */
 export function clusterStatusService(member: MemberApi, logger: Logger): ServiceTable {
-  // Callers without a user share one round of requests, so that they cannot flood the peers.
+  // Unauthenticated clients share one round of requests, so that they cannot flood the peers.
   let round: Promise<string[]> | null = null;
   const findMissing = (): Promise<string[]> =>
     (round ??= member
@@ -76,7 +76,7 @@ export async function stalledVoters(member: MemberApi): Promise<string[]> {
     .map((id) => member.members().find((record) => record.id === id)?.name || formatId(id));
 }
 
-/** @throws StatusError unless the cluster has the setting */
+/** @throws StatusError unless the cluster has a configured number of voters */
 function requireVoterCount(member: MemberApi): void {
   if (!member.members().some(({ management }) => management)) {
     throw refusal(

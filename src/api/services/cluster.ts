@@ -61,7 +61,7 @@ export function clusterService(
   };
 }
 
-/** In the responses of all methods except MemberAdd, the members are the same field. */
+/** All responses except MemberAddResponse use the same field number for the members. */
 function encodeMembers(members: readonly MemberRecord[]): Buffer {
   return MemberListResponse.encode({ members: sorted(members) });
 }

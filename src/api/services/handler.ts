@@ -17,7 +17,8 @@ import { StatusError, statusOf } from '../errors.js';
 
 /**
  * An entry for a table of handlers: `handle` gets the decoded request and returns the encoded
- * response. What it throws becomes the status of the call. For methods that are not hot.
+ * response. What it throws becomes the status of the call. Use it for methods that are not on the
+ * hot path.
  */
 export function unary<Request>(
   method: Method<Request, unknown>,
@@ -26,8 +27,7 @@ export function unary<Request>(
 ): [path: string, handler: UnaryHandler] {
   const respond = async (bytes: Buffer, context: UnaryContext): Promise<Uint8Array> => {
     const request = method.request.decode(bytes);
-    // The deadline may have passed while the request waited in a queue: then it must not be
-    // executed.
+    // If the deadline passed while the request was queued, the request must not be executed.
     if (context.remainingMs <= 0) throw new StatusError(DEADLINE_PASSED);
     return handle(request, context, bytes.length);
   };

@@ -30,11 +30,11 @@ const DEFAULT_MAX_TXN_OPS = 128;
 
 /**
  * etcdserverpb.KV. Each method checks the request, calls the member and adds a header to the
- * result. Writes are logged as the encoded request of the client, so the decoded request is only
- * used for the checks.
+ * result. A write enters the Raft log as the client's encoded request, so the decoded request is
+ * only used for the checks.
  *
- * Hot path: the handlers take callbacks. `unary`, which other services use, needs a promise per
- * call.
+ * This is the hot path, so the handlers take callbacks. Other services use `unary`, which allocates
+ * a promise per call.
  */
 export function kvService(
   member: MemberApi,
@@ -67,8 +67,7 @@ export function kvService(
         reply(statusOf(asError(thrown), logger));
         return;
       }
-      // The deadline may have passed while the request waited in a queue: then it must not be
-      // executed.
+      // If the deadline passed while the request was queued, the request must not be executed.
       if (context.remainingMs <= 0) {
         reply(DEADLINE_PASSED);
         return;
@@ -78,7 +77,10 @@ export function kvService(
     return [path, handler];
   };
 
-  /** Does not refer to the request, which would then stay in memory until the outcome is known. */
+  /**
+   * This closure must not capture the request, or the request would stay in memory until the
+   * outcome is known.
+   */
   const responder =
     (reply: UnaryReply): Done<KvResult> =>
     (error, result) => {

@@ -63,8 +63,8 @@ export function leaseService(
 }
 
 /**
- * Responses of one stream that may wait for the member, for earlier responses, or for a client that
- * does not read.
+ * The maximum number of responses per stream that may be waiting for the member, for earlier
+ * responses, or for a client that does not read.
  */
 export const MAX_WAITING_RESPONSES = 10_000;
 

@@ -126,7 +126,7 @@ function observe(recipes: Recipes) {
     withRoom: ReadWithRoom,
   ): Promise<void> => {
     let sent = 0;
-    // A function of its own, so that the value does not stay in memory while the call waits.
+    // This is a separate function so that the value does not stay in memory while the call waits.
     const sendLeader = async () => {
       const leader = await withRoom(
         () => readLeader(store, name),

@@ -143,8 +143,8 @@ const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+.*)?)?$/;
 
 /**
  * Fails with the errors of etcd. There is no earlier version whose members could read the data, so
- * no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds also
- * then.
+ * no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds
+ * anyway.
  */
 async function checkDowngrade(
   member: MemberApi,
@@ -158,11 +158,12 @@ async function checkDowngrade(
   throw new StatusError(INVALID_TARGET);
 }
 
-/**
- * The most bytes in one SnapshotResponse. With the 32 KiB of etcd, both ends need more CPU time.
- */
+/** The maximum size of one SnapshotResponse. etcd's 32 KiB costs more CPU time at both ends. */
 const CHUNK_BYTES = 256 * 1024;
-/** Snapshots that one member sends at a time. Each keeps data on disk that is deleted meanwhile. */
+/**
+ * The maximum number of snapshots that a member sends concurrently. Each one keeps data on disk
+ * that has been deleted since it started.
+ */
 const MAX_SNAPSHOTS = 8;
 
 /** Maintenance.Snapshot: sends a backup of this member. */
@@ -172,7 +173,7 @@ export function snapshotHandler(
 ): StreamHandler {
   const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
-    // The last places are kept for callers who have few.
+    // The last two slots are reserved for callers that hold fewer snapshots than another caller.
     const limit = open.hasLargerRival(budget.owner) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
     if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
     const usage = open.at(budget.owner);
@@ -187,8 +188,9 @@ export function snapshotHandler(
 }
 
 /**
- * Waits until the member has applied all acknowledged writes. Resolves to false if it reaches no
- * majority that stores entries, because a backup is needed most in that case.
+ * Waits until the member has applied all acknowledged writes. If it cannot reach a majority that
+ * stores entries, it resolves to false instead of failing, because that is when a backup is needed
+ * most.
  */
 async function catchUp(
   member: Pick<MemberApi, 'linearizableRead' | 'recentHealth'>,
@@ -205,8 +207,8 @@ async function catchUp(
 }
 
 /**
- * As in etcd, `remaining_bytes` counts the database only: it is 0 in its last response, and in the
- * one with the SHA-256 that follows. Closes the backup, whatever happens.
+ * As in etcd, `remaining_bytes` counts only the database. It is 0 in the last response with
+ * database bytes, and in the following response with the SHA-256. Always closes the backup.
  */
 async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendResponse): Promise<void> {
   const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };

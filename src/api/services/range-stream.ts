@@ -31,8 +31,8 @@ export function rangeStreamHandler(
     logger,
     async (request, send, call, _cancelled, withRoom) => {
       checkRangeStream(request);
-      // Only a part in key order says where the next one begins. Another order needs the whole
-      // range, as for Range.
+      // A part shows where the next part begins only if the range is sorted by key. Any other order
+      // requires reading the whole range, as Range does.
       if (request.countOnly || request.sortTarget !== SortTarget.KEY) {
         const whole = await withRoom(
           () => range(member, request, call),

@@ -37,7 +37,7 @@ import { unary } from './handler.js';
 
 /*
  * The services Lock and Election run etcd's recipes on the member, over the other services and with
- * the permissions of the caller. Their keys are those of Go's package `concurrency`.
+ * the permissions of the caller. They use the same keys as Go's package `concurrency`.
  */
 
 /** The memory of a call that waits for a lock or an election, with its watch. */
@@ -57,7 +57,9 @@ export interface RecipeParts {
 /** The key space for one call. */
 export class RecipeStore implements QueueStore {
   readonly #caller: Credentials | null;
-  /** The call of the client is charged for these requests. They go on when it is cancelled. */
+  /**
+   * These requests are charged to the client's call, but they continue if that call is cancelled.
+   */
   readonly #budget: CallBudget;
 
   /** @param signal ends the waiting for keys */
@@ -98,7 +100,7 @@ export class RecipeStore implements QueueStore {
     return this.call(KVService.Txn, txn) as Promise<TxnResponse>;
   }
 
-  /** Executes `request` unless the key was deleted since. */
+  /** Executes `request` unless the key was deleted after `createRevision`. */
   changeIfCreatedAt(
     key: Buffer,
     createRevision: number,
@@ -121,9 +123,9 @@ export class RecipeStore implements QueueStore {
 
   /**
    * Resolves after the first event for which `isLast` returns true, or when the history was
-   * compacted. Rejects when the caller loses the permission to read the keys. It watches the
-   * member directly: if events arrived in a later turn of the event loop, the writes of the old and
-   * the new owner of a lock would no longer share a write to the disk.
+   * compacted. Rejects when the caller loses the permission to read the keys. It watches the member
+   * directly, because if events arrived in a later turn of the event loop, the writes of the old
+   * and the new owner of a lock would no longer share a write to the disk.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
@@ -169,12 +171,14 @@ export class RecipeStore implements QueueStore {
   }
 }
 
-/** The memory of a recipe. Its name is part of several keys, ranges and requests. */
+/**
+ * Estimates the memory of a recipe call. The name is copied into several keys, ranges and requests.
+ */
 export function recipeBytes(requestBytes: number): number {
   return RECIPE_BYTES + NAME_COPIES * requestBytes;
 }
 
-/** A recipe fails with a text of etcd's client library. */
+/** An error of a recipe. Its message is the one that etcd's client library uses. */
 export class RecipeError extends Error {}
 
 /** A key that owns a lock or leads an election. */
@@ -182,7 +186,7 @@ export interface OwnedKey {
   readonly key: KeyString;
   readonly createRevision: number;
   readonly lease: LeaseId;
-  /** At which the key was created or found, and at which it was the oldest. */
+  /** The revision at which the key was created or found, and the one at which it was the oldest. */
   readonly entryRevision: number;
   readonly ownerRevision: number;
 }
@@ -242,7 +246,7 @@ export class Recipes {
    * client has cancelled the call.
    *
    * @param value null: a key that exists keeps its value
-   * @param lost the text of the error if the key is deleted while it waits
+   * @param lost the error message to use if the key is deleted while the call waits
    */
   async own(
     store: RecipeStore,
@@ -289,9 +293,9 @@ export class Recipes {
   }
 
   /**
-   * Removes the key unless a later call has written it. If this call did not create the key and
-   * the key is the oldest, it stays too: an earlier call may have returned it. Never rejects:
-   * without a majority, the key exists until its lease expires.
+   * Removes the key unless a later call has written it. If this call did not create the key and the
+   * key is the oldest, it is also kept, because an earlier call may have returned it. Never
+   * rejects. Without a majority, the key remains until its lease expires.
    */
   async #remove(
     store: RecipeStore,

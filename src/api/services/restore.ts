@@ -28,7 +28,7 @@ export function restoreService(
   return {
     unary: new Map([
       unary(RestoreService.Restore, logger, propose),
-      // The audit log omits this method, so it must not do the other steps.
+      // The audit log omits this method, so it must not be able to execute any other step.
       unary(RestoreService.Upload, logger, (request, call) =>
         propose({ ...request, step: Step.UPLOAD }, call),
       ),

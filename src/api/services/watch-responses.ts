@@ -11,13 +11,16 @@ export interface EventStyle {
   readonly fragment: boolean;
 }
 
-/** Cached responses for the same events. Most streams use only the first few watch ids. */
+/**
+ * The maximum number of responses cached for the same events. Most streams use only the first few
+ * watch ids.
+ */
 const KEPT_RESPONSES = 8;
 
 /**
  * Encodes events as WatchResponses. Streams with equal watches get the same bytes, which are
- * encoded once: the hub calls them one after the other with the same array of events, in one turn
- * of the event loop.
+ * encoded once. This works because the hub calls those watches one after the other with the same
+ * array of events, in one turn of the event loop.
  */
 export class EventResponses {
   #events: readonly KeyChange[] | null = null;
@@ -61,7 +64,10 @@ export class EventResponses {
     return Buffer.concat([this.encoder.encode(revision, EMPTY_BODY), encodeWatchId(watchId)]);
   }
 
-  /** The field `events` for a part of a large revision. All watches of a part agree on `prevKv`. */
+  /**
+   * Encodes the `events` field for one part of a large revision. All watches that share a part have
+   * the same `prevKv`.
+   */
   eventsField(events: readonly KeyChange[], prevKv: boolean): Buffer {
     let field = this.#fields.get(events);
     if (field === undefined) {

@@ -19,9 +19,9 @@ const UNREAD: CallStatus = etcd(
   'the client does not read the answers to its watch requests',
 );
 
-/** The limit for unread answers to requests, per stream. */
+/** The limit, per stream, on replies to watch requests that the client has not read. */
 export const MAX_UNREAD_ANSWER_BYTES = 2 * 1024 * 1024;
-/** What an unread answer counts in addition to its bytes. */
+/** The overhead that is counted for each unread reply, in addition to its bytes. */
 const UNREAD_ANSWER_BYTES = 200;
 
 /** What the senders of all streams share. */
@@ -40,28 +40,30 @@ export interface SentWatch extends EventStyle {
 }
 
 /**
- * A large revision that is being sent. Meanwhile the stream sends nothing else: clients join
- * fragments only if no other response is between them.
+ * A large revision that is being sent. The stream sends nothing else in the meantime, because
+ * clients join fragments only if no other response is between them.
  */
 interface Transfer {
   readonly watch: SentWatch;
   /** For a watch without `fragment`: the encoded parts so far. */
   readonly parts: Buffer[];
   bytes: number;
-  /** All parts are there, and wait to be joined. */
+  /** All parts have been collected and are waiting to be joined. */
   isComplete: boolean;
-  /** Answers to requests that are sent afterwards. */
+  /** Replies to watch requests. They are held back until the transfer ends. */
   readonly answers: Buffer[];
 }
 
 /** Sends the responses of one watch stream, as fast as the client reads them. */
 export class WatchSender {
   isClosed = false;
-  /** Watches that stopped because the client was slow, in that order. */
+  /**
+   * Watches that were paused because the client was slow, in the order in which they were paused.
+   */
   readonly #waiting = new Set<SentWatch>();
   /**
-   * The client is slow. Events wait until it has read its messages, answers to requests have a
-   * limit.
+   * True while the client is slow. Events wait until it has read its messages. Replies to its
+   * requests are still sent, up to a limit.
    */
   #isBlocked = false;
   #unreadAnswerBytes = 0;
@@ -102,7 +104,7 @@ export class WatchSender {
     return true;
   }
 
-  /** As `sendEvents`, before there are events. */
+  /** Like `sendEvents`, but only checks whether events could be sent. */
   canSend(watch: SentWatch): boolean {
     // The watches of a closed stream are cancelled in later turns.
     if (this.isClosed) return false;
@@ -115,7 +117,7 @@ export class WatchSender {
     return canSend;
   }
 
-  /** Sends a response without events, after a running transfer. */
+  /** Sends a response without events. If a transfer is in progress, the response follows it. */
   answer(watchId: bigint, notice: WatchNotice, revision: number): void {
     if (this.isClosed) return;
     const response = this.context.encoder.encode(revision, encodeWatchNotice(watchId, notice));
@@ -139,7 +141,7 @@ export class WatchSender {
     this.#changed.notifyAll();
   }
 
-  /** If there is none, the stream is blocked until `#onDrain`. */
+  /** If there is no room, the stream is blocked until `#onDrain`. */
   #hasRoomFor(buffers: readonly Buffer[]): boolean {
     const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
     const hasRoom = this.stream.hasRoom(bytes);
@@ -195,7 +197,8 @@ export class WatchSender {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
-        // A small response would wait for its own client, and all others would wait behind it.
+        // A small response is sent without waiting for room. Otherwise it would wait for its own
+        // client and block all the responses behind it.
         if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
         while (this.#transfer === transfer) {
           // A client without room even for an empty response has not read the earlier ones.

@@ -91,7 +91,10 @@ export interface WatchStreamContext extends SenderContext {
 export class WatchStream implements StreamListener {
   readonly sender: WatchSender;
   readonly #watches = new SeededMap<bigint, Subscription>();
-  /** Watches that may lack events up to the revision `#checkedRevision`. All others have them. */
+  /**
+   * Watches that may not have received all events up to `#checkedRevision`. All other watches have
+   * received them.
+   */
   readonly #unchecked = new Set<Subscription>();
   #checkedRevision = 0;
   /** The number of watches without the compacted ones. */
@@ -187,7 +190,7 @@ export class WatchStream implements StreamListener {
     return this.call.budget.mayGrow ? null : REFUSALS.memory;
   }
 
-  /** The status if the caller may not read the range; null: it may. */
+  /** Returns the error status if the caller may not read the range, and null otherwise. */
   #denialOf(range: KeyRange, by: Credentials | null): CallStatus | null {
     const { member, logger } = this.context;
     try {
@@ -236,9 +239,9 @@ export class WatchStream implements StreamListener {
   }
 
   /**
-   * Answers only if all watches have received all events, as in etcd. Does not check them all each
-   * time: a few kilobytes of requests on a stream with many watches would stop the member for
-   * seconds.
+   * Answers only if all watches have received all events, as in etcd. It avoids checking every
+   * watch each time, because a few kilobytes of requests on a stream with many watches would
+   * otherwise block the member for seconds.
    */
   #reportProgress(): void {
     if (this.sender.isBusy || this.#activeCount === 0) return;
@@ -305,10 +308,12 @@ class Subscription implements WatchListener, SentWatch {
   readonly prevKv: boolean;
   readonly fragment: boolean;
   readonly progressNotify: boolean;
-  /** Since the last progress notification. */
+  /** Whether the watch has had events since the last progress notification. */
   hadEvents = false;
   isCompacted = false;
-  /** The watch of the member. Set before the stream lists this one. */
+  /**
+   * The underlying watch in the member. It is set before the stream registers this subscription.
+   */
   source!: Watch;
 
   constructor(

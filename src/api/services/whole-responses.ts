@@ -9,8 +9,8 @@ export interface WholeResponse {
   readonly parts: readonly Buffer[];
   readonly isCancelled: () => boolean;
   /**
-   * Resolves to true when the budget has room for it, or when it is cancelled. False: it must wait
-   * for its own client, and is added again afterwards.
+   * Resolves to true when the budget has room for the response, or when it is cancelled. Resolves
+   * to false if the response must wait for its own client, in which case it is added again later.
    */
   readonly untilRoom: () => Promise<boolean>;
   /** Sends the joined parts. */
@@ -31,7 +31,7 @@ export class WholeResponses {
 
   constructor(private readonly scheduler: TurnScheduler) {}
 
-  /** Meanwhile the parts of no other response should be collected. */
+  /** While this is true, callers should not start collecting the parts of another response. */
   get isBusy(): boolean {
     return this.#isRunning;
   }

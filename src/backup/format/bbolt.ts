@@ -43,9 +43,14 @@ const MAX_PAGE_BYTES = 65536;
 /** The first bytes of a gzip file (RFC 1952). */
 const GZIP_START = Buffer.from([0x1f, 0x8b]);
 
-/** Far more than the tree of a file of any size has. Limits the recursion in a damaged file. */
+/**
+ * Limits the recursion in a damaged file. The tree of a valid file of any size is far less deep.
+ */
 const MAX_DEPTH = 64;
-/** Of a page with those that belong to it. Far more than the largest value needs. */
+/**
+ * The maximum size of a page together with its overflow pages. It is far more than the largest
+ * value needs.
+ */
 const MAX_NODE_BYTES = 500 * 1024 * 1024;
 
 export type Pair = readonly [key: Buffer, value: Buffer];
@@ -63,13 +68,17 @@ interface Page {
 }
 
 /**
- * A bit for each page that one walk through the file has read. In a tree, none is reached twice.
+ * One bit for each page that a walk through the file has read. In a valid tree, no page is reached
+ * twice.
  */
 type Visited = Uint8Array;
 
 export interface ByteSource {
   readonly sizeBytes: number;
-  /** Copies bytes from `position` on to `target`, from `at` on. Returns their number. */
+  /**
+   * Copies bytes, starting at `position`, into `target` at offset `at`. Returns the number of bytes
+   * copied.
+   */
   read(target: Buffer, at: number, position: number): number;
   close(): void;
 }
@@ -88,16 +97,17 @@ function openFile(path: string): ByteSource {
 }
 
 /**
- * Reads a bbolt file. Holds one path of pages in memory, so the size of the file does not matter.
- * Reads synchronously: pages are small.
- *
- * Everything throws SnapshotStreamError if the file is damaged.
+ * Reads a bbolt file. Only the pages on one path through the tree are kept in memory, so the size
+ * of the file does not matter. Reads are synchronous, because pages are small. All methods throw
+ * SnapshotStreamError if the file is damaged.
  */
 export class BboltFile {
   readonly #source: ByteSource;
   readonly #meta: Meta;
 
-  /** @param source or the path of a file. It must not change until close() */
+  /**
+   * @param source a byte source or the path of a file. The content must not change until close()
+   */
   constructor(source: ByteSource | string) {
     this.#source = typeof source === 'string' ? openFile(source) : source;
     try {
@@ -117,8 +127,8 @@ export class BboltFile {
   }
 
   /**
-   * The pairs of a bucket in the order of their keys, page by page. None if there is no such
-   * bucket.
+   * Yields the pairs of a bucket in key order, page by page. Yields nothing if the bucket does not
+   * exist.
    */
   *pages(bucket: string): Iterable<readonly Pair[]> {
     const visited = this.#noneVisited();
@@ -152,7 +162,7 @@ export class BboltFile {
     return new Uint8Array(Math.ceil(this.#meta.pageCount / 8));
   }
 
-  /** Reads all names, so that a damaged one does not make another bucket look absent. */
+  /** Reads all bucket names, so that a damaged name does not make another bucket look absent. */
   #rootOf(bucket: string, visited: Visited): Page | null {
     let found: Page | null = null;
     for (const [name, root] of this.#buckets(visited)) if (name.toString() === bucket) found = root;
@@ -231,8 +241,8 @@ export class BboltFile {
   #currentMeta(): Meta {
     const metas: Meta[] = [];
     const size = this.#source.sizeBytes;
-    // The second meta page is at the end of the first, whose size is unknown if the first is
-    // damaged.
+    // The second meta page follows the first. If the first is damaged, the page size is unknown, so
+    // every possible size is tried.
     for (
       let at = 0;
       at <= MAX_PAGE_BYTES && at + MIN_PAGE_BYTES <= size;
@@ -257,7 +267,7 @@ export class BboltFile {
   }
 }
 
-/** Null if it is damaged. */
+/** Decodes a meta page. Returns null if it is damaged. */
 function metaOf(bytes: Buffer): Meta | null {
   if (bytes.readUInt32LE(0) !== MAGIC || bytes.readUInt32LE(4) !== VERSION) return null;
   if (fnv1a(bytes.subarray(0, META_HASHED_BYTES)) !== bytes.readBigUInt64LE(META_HASHED_BYTES)) {
@@ -306,7 +316,7 @@ function pairsOf(page: Page): Pair[] {
   let end = 0;
   return Array.from(elementsOf(page), (at) => {
     const keyAt = at + bytes.readUInt32LE(at + 4);
-    // Otherwise a small file could contain any amount of data.
+    // If values could overlap, a small file could expand to any amount of data.
     if (keyAt < end) throw damaged(`page ${id} has values that overlap`);
     const valueAt = keyAt + bytes.readUInt32LE(at + 8);
     end = valueAt + bytes.readUInt32LE(at + 12);
@@ -315,7 +325,9 @@ function pairsOf(page: Page): Pair[] {
   });
 }
 
-/** Infinity above 2^53, which is beyond the end of every file. */
+/**
+ * Reads a page number. A number above 2^53 becomes Infinity, which is beyond the end of every file.
+ */
 function pageNumber(bytes: Buffer, at: number): number {
   const high = bytes.readUInt32LE(at + 4);
   return high < 2 ** 21 ? high * 2 ** 32 + bytes.readUInt32LE(at) : Infinity;
@@ -325,10 +337,13 @@ function damaged(found: string): SnapshotStreamError {
   return new SnapshotStreamError(`the bbolt database is damaged: ${found}`);
 }
 
-/** A bucket to write. The limits decide the size of the file, so they should be close. */
+/**
+ * A bucket to write. The limits determine the size of the file, so they should be close to the
+ * actual values.
+ */
 export interface Bucket {
   readonly maxPairs: number;
-  /** Of all keys and values. */
+  /** The maximum total size of all keys and values. */
   readonly maxBytes: number;
   readonly maxKeyBytes: number;
   /** The pairs in the order of their keys. */
@@ -337,17 +352,17 @@ export interface Bucket {
 
 const PAGE_BYTES = 4096;
 /**
- * A leaf takes many pages, so that the unused rest of its last one does not matter. bbolt splits it
- * when it changes it.
+ * A leaf spans many pages, so that the unused space in its last page does not matter. bbolt splits
+ * such a leaf when it modifies it.
  */
 const MIN_LEAF_BYTES = 128 * 1024;
-/** One branch names all leaves of a bucket, and its number of elements has 16 bits. */
+/** A single branch page lists all leaves of a bucket, and its element count has only 16 bits. */
 const MAX_LEAVES = 60_000;
 
 /**
- * Writes a bbolt file from its first byte to its last, and reads each pair once. The meta pages
- * come first and must name the root, so the root is placed after the most pages that the buckets
- * can need. The pages that remain before it are free.
+ * Writes a bbolt file sequentially, and reads each pair once. The meta pages come first and must
+ * point to the root, so the root is placed after the maximum number of pages that the buckets can
+ * need. Any unused pages before the root are free pages.
  */
 export async function* bboltChunks(
   buckets: Readonly<Record<string, Bucket>>,
@@ -367,7 +382,7 @@ export async function* bboltChunks(
     };
     for await (const pairs of leavesOf(buckets[name]!)) {
       yield append('leaf', pairs);
-      // Copies, because views would keep their pages in memory.
+      // The bytes are copied, because views would keep their pages in memory.
       if (pairs[0]) {
         children.push([Buffer.copyBytesFrom(pairs[0][0]), Buffer.copyBytesFrom(head, 0, 8)]);
       }
@@ -380,7 +395,7 @@ export async function* bboltChunks(
   yield encodePage(root, 'buckets', named);
 }
 
-/** The size of a file of bboltChunks, which its first chunk states. */
+/** Reads the size of a file that bboltChunks writes from its first chunk. */
 export function databaseBytesOf(firstChunk: Buffer): number {
   const meta = metaOf(firstChunk.subarray(PAGE_HEAD_BYTES));
   if (meta === null) throw damaged('it does not begin with a meta page');

@@ -2,7 +2,10 @@ import { createHash } from 'node:crypto';
 import { createReadStream } from 'node:fs';
 import { SnapshotStreamError } from '../../storage/errors.js';
 
-/** A backup is a database, whose size is a multiple of this, and its SHA-256. */
+/**
+ * A backup is a database followed by its SHA-256. The size of the database is a multiple of this
+ * block size.
+ */
 const BLOCK_BYTES = 512;
 const HASH_BYTES = 32;
 const READ_BYTES = 1024 * 1024;

@@ -52,14 +52,18 @@ const SEPARATOR = 0x5f;
 const SUB_AT = 9;
 const DELETION = 0x74;
 export const ORIGIN_KEY = 'raftkvOrigin';
-/** The highest `storageVersion` in the bucket `meta`. etcd writes it since 3.6. */
+/**
+ * The highest supported `storageVersion` in the bucket `meta`. etcd has written this field since
+ * 3.6.
+ */
 const NEWEST_FORMAT = '3.7.0';
 
 /** The highest revision after `--bump-revision`. */
 export const MAX_BUMPED_REVISION = 2 ** 52;
 /**
- * Far above that, so that later backups can be restored, and with room for new revisions below
- * 2^53. The same limit applies to other counters.
+ * The highest revision that a backup may have. It is far above MAX_BUMPED_REVISION, so that later
+ * backups of a bumped cluster can be restored, and it leaves room for new revisions below 2^53. The
+ * same limit applies to other counters.
  */
 const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
 
@@ -69,10 +73,13 @@ const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
  */
 export const FIRST_ENTRY = { index: 1, term: 1 };
 
-/** Each write is synced, so it should not be small. A member sends no heartbeats within one. */
+/**
+ * The size of one write during a restore. It should not be small, because each write is synced, nor
+ * large, because a member sends no heartbeats while it builds a batch.
+ */
 const BATCH_BYTES = 1024 * 1024;
 
-/** About what the store needs for a key besides its name and value. */
+/** The approximate bytes that the store needs for a key in addition to its name and value. */
 const RECORD_BYTES = 40;
 
 export interface BackupReading {
@@ -124,7 +131,10 @@ export interface Census {
   readonly keys: number;
   readonly users: number;
   readonly isAuthEnabled: boolean;
-  /** Estimates: what the keys count against the quota without their history, and their memory. */
+  /**
+   * Estimates of the quota that the keys use without their history, and of the memory that they
+   * need.
+   */
   readonly dataBytes: number;
   readonly memoryBytes: number;
 }
@@ -146,14 +156,14 @@ export class EtcdBackup {
   #revisionRecords = 0;
   #hasRoot = false;
   /**
-   * Keys whose last change so far names a lease that does not exist. Mostly it was revoked, and a
-   * later change deletes the key.
+   * The keys whose latest change so far refers to a lease that does not exist. Usually the lease
+   * was revoked, and a later change deletes the key.
    */
   readonly #orphans = new StringMap<Revision>();
 
   /**
-   * @param leaseMask unless it is 0, each lease gets another id. So no client can renew it, and
-   *   keep keys alive of which it does not know
+   * @param leaseMask if it is not 0, each lease gets a different id, so that no client can renew
+   *   the lease and keep keys alive that it does not know about
    */
   constructor(
     file: BboltFile,
@@ -174,7 +184,9 @@ export class EtcdBackup {
     }
   }
 
-  /** Backups of etcd and of release 0.2.0 have none. */
+  /**
+   * The origin that is recorded in the backup. Backups from etcd and from release 0.2.0 have none.
+   */
   origin(): BackupOrigin | undefined {
     const record = this.#value('meta', ORIGIN_KEY);
     return record && BackupOrigin.decode(record);
@@ -196,9 +208,11 @@ export class EtcdBackup {
   }
 
   /**
-   * Counts the content. Call it before a restore: a member whose heap is too small would abort.
+   * Counts the content. Call it before a restore, because a member whose heap is too small would
+   * abort.
    *
-   * @param maxMemoryBytes above this, it stops counting, because it needs memory for the keys too
+   * @param maxMemoryBytes counting stops above this estimate, because counting also needs memory
+   *   for the keys
    */
   census(maxMemoryBytes: number): Census {
     const steps = this.censusInSteps(maxMemoryBytes);
@@ -208,9 +222,9 @@ export class EtcdBackup {
     }
   }
 
-  /** Like `census`, for a member that serves meanwhile. */
+  /** Like `census`, but in steps, for a member that is serving requests at the same time. */
   *censusInSteps(maxMemoryBytes: number): Generator<void, Census> {
-    /** Of each key with its value. 0: it is deleted. */
+    /** The size of each key with its value, or 0 if the key is deleted. */
     const sizes = new StringMap<number>();
     let keys = 0;
     let dataBytes = 0;
@@ -252,7 +266,10 @@ export class EtcdBackup {
     return this.#value('auth', 'authEnabled')?.[0] === 1;
   }
 
-  /** The state of a store with all of writes(). Call it after them. */
+  /**
+   * The state record of a store that contains everything from writes(). Call it after writes() is
+   * complete.
+   */
   state(): StateRecord {
     return {
       ...FRESH_STATE,
@@ -260,15 +277,16 @@ export class EtcdBackup {
       appliedTerm: FIRST_ENTRY.term,
       revision: this.revision,
       compactRevision: this.#compactRevision(),
-      // The member compacts again after its start: the old one may have been interrupted, and etcd
-      // keeps some deletions that raftkv removes.
+      // The member compacts again after it starts, because the earlier compaction may have been
+      // interrupted, and because etcd keeps some deletions that raftkv removes.
       finishedCompactRevision: NEVER_COMPACTED,
       revisionRecords: this.#revisionRecords,
     };
   }
 
   /**
-   * @param keepsHistory false: the caller marks all revisions as compacted, so some may be missing
+   * @param keepsHistory false if the caller marks all revisions as compacted, in which case some
+   *   may be missing
    */
   *writes(keepsHistory: boolean): Iterable<KvWrite[]> {
     yield* this.#records(keepsHistory);
@@ -318,7 +336,7 @@ export class EtcdBackup {
     );
   }
 
-  /** From a bucket with few pairs. */
+  /** Looks up a value with a linear search, so the bucket should be small. */
   #value(bucket: string, name: string): Buffer | undefined {
     for (const page of this.#file.pages(bucket)) {
       for (const [key, value] of page) if (key.toString() === name) return value;
@@ -351,8 +369,9 @@ export class EtcdBackup {
   }
 
   /**
-   * Writes the remaining keys with a missing lease again, without it. Etcd keeps such keys too, and
-   * logs an error. A member of raftkv would not start.
+   * Rewrites the remaining keys whose lease is missing, this time without a lease. etcd also keeps
+   * such keys, and logs an error. A raftkv member would refuse to start if they still referred to
+   * the lease.
    */
   *#withoutLease(): Iterable<KvWrite[]> {
     if (this.#orphans.size === 0) return;
@@ -363,7 +382,7 @@ export class EtcdBackup {
     for (const page of this.#file.pages('key')) {
       const changes = changesOf(page);
       if (!changes.some(isOrphan)) continue;
-      // A chunk cannot be overwritten, so those of this page are removed first.
+      // A chunk cannot be overwritten, so the chunks of this page are removed first.
       yield chunksOf(changes, this.leaseMask).map((write) => ({ ...write, value: null }));
       yield chunksOf(
         changes.map((one) =>
@@ -374,7 +393,7 @@ export class EtcdBackup {
     }
   }
 
-  /** Call it after the users. */
+  /** Must be called after the users have been converted. */
   #settings(): KvWrite {
     const isEnabled = this.#isAuthEnabled();
     const revision = this.#value('auth', 'authRevision');
@@ -393,7 +412,7 @@ export class EtcdBackup {
     return { table: 'auth', key: SETTINGS_KEY, value: AuthSettings.encode(settings) };
   }
 
-  /** The password keeps the hash of etcd, see api/auth/passwords.ts. */
+  /** The user keeps the password hash from etcd (see api/auth/passwords.ts). */
   #user(name: Buffer, value: Buffer): KvWrite {
     const { password, roles, options } = EtcdUser.decode(value);
     const user = {
@@ -418,7 +437,10 @@ export class EtcdBackup {
   }
 }
 
-/** Other bytes would be replaced, so that two names could become the same. */
+/**
+ * Decodes a name and rejects invalid UTF-8. Decoding would replace invalid bytes, so two different
+ * names could become the same.
+ */
 function nameOf(kind: 'user' | 'role', name: Buffer): string {
   if (!Buffer.from(name.toString()).equals(name)) {
     throw new SnapshotStreamError(`the name of ${kind} ${name.toString('hex')} is not UTF-8`);
@@ -427,8 +449,8 @@ function nameOf(kind: 'user' | 'role', name: Buffer): string {
 }
 
 /**
- * Changes are in order. After the compact revision none is missing: watches read one after the
- * other.
+ * Checks that the changes are in order, and that none is missing after the compact revision,
+ * because watches read the changes consecutively.
  */
 class HistoryCheck {
   #last: Revision = { main: FIRST_REVISION, sub: Infinity };
@@ -491,12 +513,12 @@ function isCount(number: number, max: number): boolean {
   return number >= 1 && number <= max;
 }
 
-/** Different ids stay different, and only NO_LEASE gives NO_LEASE. */
+/** Maps a lease id to a new one. Distinct ids stay distinct, and only NO_LEASE maps to NO_LEASE. */
 function masked(lease: bigint, mask: bigint): bigint {
   return lease === NO_LEASE || lease === mask ? lease : lease ^ mask;
 }
 
-/** Joins the writes of a backup to batches for the store. */
+/** Groups the writes of a backup into batches for the store. */
 export function* inBatches(pages: Iterable<readonly KvWrite[]>): Iterable<KvWrite[]> {
   const batch: KvWrite[] = [];
   let batchBytes = 0;

@@ -1,6 +1,6 @@
 /*
  * The last step of a restore into a running cluster. Every member does it with its own copy of the
- * backup, and all must get the same result (src/kv/restore.ts, docs/decisions/0041).
+ * backup, and all must get the same result (src/kv/restore.ts, docs/design/backups.md).
  */
 import {
   AuthSettings,
@@ -26,12 +26,13 @@ import { BboltFile, type ByteSource } from './bbolt.js';
 import { type Census, EtcdBackup, inBatches } from './reader.js';
 
 /**
- * If a restore is due, replaces the keys, leases, users and alarms in the store by those of the
- * uploaded backup. An invalid backup replaces nothing. Call it before the state machine is opened.
+ * If a restore is due, replaces the keys, leases, users and alarms in the store with the contents
+ * of the uploaded backup. An invalid backup replaces nothing. Call it before the state machine is
+ * opened.
  *
- * The upload stays until the last write. So after a crash, the next call begins again.
+ * The upload is kept until the last write, so after a crash the next call starts over.
  *
- * @returns fields for the log. Null if nothing was replaced
+ * @returns fields for the log message, or null if nothing was replaced
  */
 export async function completeRestore(store: KvStore, logger: Logger): Promise<object | null> {
   const { upload, ...rest } = await loadState(store);
@@ -83,8 +84,9 @@ export function* censusOfUpload(
 }
 
 /**
- * Why a backup does not fit into one of the members that answer. Null if it fits into all.
- * @param sizeText shows a number of bytes
+ * Explains why a backup does not fit into one of the members that reported their status. Returns
+ * null if it fits into all of them.
+ * @param sizeText formats a number of bytes
  */
 export function shortageOf(
   members: readonly DescribedMember[],
@@ -116,10 +118,10 @@ function isInvalid(thrown: unknown): thrown is Error {
   return kinds.some((kind) => thrown instanceof kind);
 }
 
-/** Reads all records of the backup. Null if they are valid. */
+/** Reads all records of the backup. Returns why they are invalid, or null if they are valid. */
 async function problemOf(store: KvStore, open: () => EtcdBackup): Promise<string | null> {
   try {
-    // The empty writes give the event loop its turns.
+    // The empty writes yield to the event loop.
     const batches = inBatches(open().writes(false))[Symbol.iterator]();
     while (batches.next().done !== true) await store.write([]);
     return null;
@@ -152,9 +154,10 @@ function restoredState(
 }
 
 /**
- * The changes that give the store the users and roles of the backup. But a restore neither opens
- * the store nor locks its administrators out: enabled authentication stays so, with the present
- * users of the role root. The auth revision rises, so that signed tokens become old.
+ * Returns the writes that give the store the users and roles of the backup. A restore must neither
+ * leave the store unprotected nor lock out its administrators. If authentication is enabled, it
+ * therefore stays enabled, and the current users with the role root are kept. The auth revision
+ * increases, so that existing signed tokens become outdated.
  */
 async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise<KvWrite[]> {
   const present = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));

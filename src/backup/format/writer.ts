@@ -15,28 +15,28 @@ export { databaseBytesOf } from './bbolt.js';
 
 /**
  * The data that a member had applied when the backup was opened, as the content of a backup file
- * (backup.ts).
+ * (see reader.ts for the format).
  */
 export interface Backup {
   readonly revision: number;
-  /** Of the last entry that it contains. */
+  /** The index of the last log entry that the backup contains. */
   readonly index: number;
   /**
-   * The next chunk; null after the last. Rejects when the disk fails, the member stops or it
-   * installs a snapshot.
+   * Returns the next chunk, or null after the last one. Rejects if the disk fails, or if the member
+   * stops or installs a snapshot.
    */
   nextChunk(): Promise<Buffer | null>;
   /**
-   * Must always be called: until then the disk space of data that is deleted meanwhile is not
-   * freed.
+   * Must always be called. Until then, the disk space of data that were deleted after the backup
+   * was opened is not freed.
    */
   close(): Promise<void>;
 }
 
-/** The key space at one moment. */
+/** A point-in-time view of the key space. */
 type View = Pick<KvStore, 'scan'>;
 
-/** A lease has a key of 8 bytes, and three numbers of up to 11. */
+/** A lease has a key of 8 bytes, and three numbers of up to 11 bytes each. */
 const LEASE_KEY_BYTES = 8;
 const MAX_LEASE_BYTES = 41;
 
@@ -91,8 +91,8 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
     }
   }
   for await (const page of view.scan('revision')) yield pairsOf(page);
-  // After --bump-revision the latest revision has no change. etcdutl takes the revision of a backup
-  // from its last record.
+  // After --bump-revision, the latest revision has no change. An empty record is added for it,
+  // because etcdutl takes the revision of a backup from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }
 
@@ -120,7 +120,10 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
   return { auth: bucketOf(settings), authUsers: bucketOf(users), authRoles: bucketOf(roles) };
 }
 
-/** If the two differ, etcd completes the compaction at its start. */
+/**
+ * If the finished and the scheduled compact revision differ, etcd completes the compaction when it
+ * starts.
+ */
 function compactionPairs(state: StateRecord): Pair[] {
   const revisions = {
     finishedCompactRev: state.finishedCompactRevision,

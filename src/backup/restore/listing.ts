@@ -2,22 +2,22 @@ import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
 import { newestOfEach, parseBackupName, scheduledAmong } from '../names.js';
 import { newestAmong } from './offers.js';
 
-/** An offer has at most this many files whose names do not say how new they are. */
+/** An offer lists at most this many files whose names do not show how new they are. */
 const MAX_FILES = 10;
 
-/** What a member has found in one place. */
+/** What a member has found in one backup location. */
 export interface Listing {
   /** The paths or URLs of its backups. */
   readonly locations: readonly string[];
-  /** Those of them that could not be restored. */
+  /** The backups in `locations` that could not be restored. */
   readonly damaged: readonly string[];
   /** The files that a later backup or a restore has superseded. See `candidatesAmong`. */
   readonly superseded: readonly string[];
-  /** The place is one file. */
+  /** Whether the location is a single file. */
   readonly isNamed: boolean;
-  /** Why it has no backup, unless it is just empty. */
+  /** Why the location has no backup. Empty if the location is merely empty. */
   readonly problem: string;
-  /** It could not be read. */
+  /** Whether the location could not be read. */
   readonly isUnknown: boolean;
 }
 
@@ -31,10 +31,11 @@ export const NOTHING: Listing = {
 };
 
 /**
- * What a member tells the others. `--restore-from` comes first, unless it is an empty folder.
+ * Builds the offer that a member sends to the other members. `--restore-from` takes precedence,
+ * unless it is an empty folder.
  *
- * Invariant: the offer has neither a backup nor a problem only if both places are empty. Only then
- * may the cluster begin empty.
+ * Invariant: the offer has neither a backup nor a problem only if both locations are empty. Only
+ * then may the cluster start without data.
  */
 export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): RestoreOffer {
   const isChosen = restoreFrom.locations.length > 0 || restoreFrom.problem !== '';
@@ -61,7 +62,7 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
   return { ...offer, backup, problem: backupDir.problem };
 }
 
-/** Leaves out the backups that cannot change a choice. */
+/** Omits the backups that cannot affect which one is chosen. */
 function summaryOf(locations: readonly string[]): string[] {
   const scheduled = scheduledAmong(locations.map((name) => ({ name })));
   const newest = newestOfEach(scheduled, ({ timelineId, after }) => [timelineId, after].join());

@@ -37,17 +37,18 @@ export interface Restore extends BackupReading, Pick<RestoreOptions, 'onProgress
 }
 
 /**
- * An empty directory may contain these: from a new file system, and from a restore that wrote
- * nothing.
+ * A directory that contains only these names counts as empty. They come from a new file system, or
+ * from a restore that wrote nothing.
  */
 const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
 
 /**
- * Creates a new member from a backup, in directories that are missing, empty, or those of an
- * incomplete restore. Returns its revision.
+ * Creates a new member from a backup, and returns its revision. The directories must be missing,
+ * empty, or left over from an incomplete restore.
  *
- * A directory can be a mount point, so it is filled in place. Until that is complete, its member
- * marker prevents a start. After an error, all that was written is removed.
+ * A directory can be a mount point, so it is filled in place. Until the restore is complete, the
+ * member marker prevents the member from starting. After an error, everything that was written is
+ * removed.
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null } = restore;
@@ -68,7 +69,8 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       return backup.revision + options.bumpRevision;
     });
   } catch (thrown) {
-    // The innermost first. One that is not empty is in use by another process.
+    // Removes the directories that this call created, innermost first. A directory that is not
+    // empty is in use by another process.
     for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
     throw thrown;
   }
@@ -110,12 +112,14 @@ async function fillOrEmpty(
   const directory = await openDataDirectory(dataDir, { logDir: walDir });
   const { disk } = directory;
   try {
-    // Before the next block, which would remove the data of another member.
+    // This check must be outside the next block, whose cleanup would remove the data of another
+    // member.
     await assertNoData(disk);
     try {
       await fill(disk);
     } catch (thrown) {
-      // The marker is the last of the member's files, so that a crash in between prevents a start.
+      // The marker is removed after the member's other files, so that the member cannot start after
+      // a crash during the cleanup.
       for (const name of [kvDatabase(0), ...RAFT_DATABASES, CHECKPOINT_FILE, MEMBER_FILE]) {
         await removeDurably(disk.locationOf(name));
       }

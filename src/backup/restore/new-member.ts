@@ -17,18 +17,21 @@ export interface ClusterMember {
 
 export interface RestoreOptions extends ClusterMember {
   /**
-   * Added to the revision of the backup. If it is above 0, all history counts as compacted. So a
-   * client that has seen revisions after the backup gets an error, and not other changes under the
-   * same revisions. See `raftkv snapshot restore --bump-revision`.
+   * Added to the revision of the backup. If it is above 0, all history counts as compacted. A
+   * client that has seen revisions newer than the backup then gets an error, instead of different
+   * changes with the same revision numbers. See `raftkv snapshot restore --bump-revision`.
    */
   readonly bumpRevision: number;
   /** See TimelineRecord. */
   readonly restoredFrom?: readonly bigint[];
   /** Raises the alarm RESTORED. */
   readonly automaticRestore?: StateRecord['automaticRestore'];
-  /** After a crash, the directory refuses a start. Otherwise it then counts as empty. */
+  /**
+   * If true, a member refuses to start in the directory after a crash during the restore. Otherwise
+   * the directory counts as empty after such a crash.
+   */
   readonly isManual?: boolean;
-  /** Called now and then with the bytes written so far. If it throws, the restore fails. */
+  /** Called periodically with the bytes written so far. If it throws, the restore fails. */
   readonly onProgress?: ((writtenBytes: number) => void) | undefined;
 }
 
@@ -74,7 +77,7 @@ async function fill(
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
   const revision = backup.state().revision + bumpRevision;
-  // The same for all members that are restored with the same data.
+  // The origin is the same for all members that are restored from the same data.
   const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
   const cause = { kind: 'restore', origin, from: restoredFrom } as const;
   const state = beginTimeline(backup.state(), revision, cause);

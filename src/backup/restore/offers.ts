@@ -4,9 +4,9 @@ import { fileNameOf, lastBackups, parseBackupName, scheduledAmong } from '../nam
 import type { ClusterMember } from './new-member.js';
 
 /*
- * Members without data may see different backups, or none. So each member reports those that it
- * could restore. Only a member with the chosen one restores it, and the others receive the data
- * from that member (docs/decisions/0027 and 0040).
+ * Members without data may see different backups, or none, so each member reports the backups that
+ * it could restore. Only one member that has the chosen backup restores it, and the others receive
+ * the data from that member (docs/design/backups.md).
  */
 
 /** A message names at most this many backups. */
@@ -17,26 +17,33 @@ const NAMED = 2;
 /** The `--backup-dir` and `--restore-from` of a member without data. */
 export interface Restorer {
   readonly offer: RestoreOffer;
-  /** Updates `offer`, unless that was done a moment ago. Rejects only if the start is cancelled. */
+  /**
+   * Updates `offer`, unless it was updated very recently. Rejects only if the member's startup is
+   * cancelled.
+   */
   refresh(): Promise<void>;
   /**
-   * Creates the data of the member from an offered backup. Resolves to false if that cannot be
-   * read; `offer` has then changed. Until it resolves to true, the member counts as without data.
+   * Creates the member's data from an offered backup. Resolves to false if the backup cannot be
+   * read, in which case `offer` has changed. Until this resolves to true, the member is treated as
+   * having no data.
    */
   restore(cluster: ClusterMember, choice: Choice): Promise<boolean>;
 }
 
 export interface Candidate {
   readonly url: string;
-  /** Undefined without backups, and with `--restore-from none`. */
+  /** Undefined if the member has no backup location, or runs with `--restore-from none`. */
   readonly restore: RestoreOffer | undefined;
 }
 
 export interface Choice {
   readonly location: string;
-  /** The backups that may have newer data: damaged ones, and those that a person has not chosen. */
+  /**
+   * The skipped backups that may have newer data, because they are damaged or because an operator
+   * chose a different one.
+   */
   readonly passedOver: readonly string[];
-  /** Why some places, which may have newer backups too, could not be read. */
+  /** The errors of locations that could not be read, and that may also have newer backups. */
   readonly unread: readonly string[];
 }
 
@@ -45,7 +52,10 @@ export type Beginning =
   | ({ readonly kind: 'restore'; readonly url: string } & Choice)
   | { readonly kind: 'wait'; readonly reason: string };
 
-/** How a cluster of these members begins. Their order does not matter. */
+/**
+ * Decides whether a cluster of these members starts empty, restores a backup, or waits. The order
+ * of the members does not matter.
+ */
 export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const all = candidates
     .toSorted((a, b) => (a.url < b.url ? -1 : 1))
@@ -54,7 +64,7 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const offers = all.filter((offer) => rankOf(offer) === highestRank);
   const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
-  // A source that cannot be read may have a newer backup. A path that is missing does not.
+  // A source that cannot be read may have a newer backup, but a missing path cannot.
   const obstacles = offers.filter(
     ({ problem, isUnknown }) => problem && (isUnknown || newest.length === 0),
   );
@@ -81,12 +91,18 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   return { kind: 'restore', url: urlOf(location) ?? '', location, passedOver, unread };
 }
 
-/** A file that a person has named comes first, then a folder or a path that is missing. */
+/**
+ * A file that an operator has named ranks highest. Next is a `--restore-from` that is a folder or a
+ * missing path, and last is `--backup-dir`.
+ */
 function rankOf({ backup, isChosen }: RestoreOffer): number {
   return backup?.isNamed ? NAMED : Number(isChosen);
 }
 
-/** The backups that may have the newest data. Nothing orders files with other names. */
+/**
+ * Returns the backups that may have the newest data. Files with non-standard names cannot be
+ * ordered, so they are all included.
+ */
 export function newestAmong(locations: readonly string[]): string[] {
   const last = lastBackups(scheduledAmong(locations.map((name) => ({ name }))));
   const others = locations.filter((location) => parseBackupName(location) === null);

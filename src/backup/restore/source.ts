@@ -20,7 +20,10 @@ import { type Listing, NOTHING, offerOf } from './listing.js';
 import { type ClusterMember, restoreMember } from './new-member.js';
 import { type Choice, restoredFrom, type Restorer } from './offers.js';
 
-/** In the data directory: the copy of a backup that is encrypted or in a bucket. */
+/**
+ * The file in the data directory that holds the local copy of a backup that is encrypted or stored
+ * in a bucket.
+ */
 const DOWNLOAD = `restore.db${PARTIAL}`;
 /** The backups are listed again after this time. */
 const REFRESH_MS = 3_000;
@@ -33,16 +36,16 @@ interface Found extends StoredFile {
 
 export interface RestoreSourceParts {
   readonly config: Pick<ServerConfig, 'dataDir' | 'walDir' | 'backups' | 'restoreFrom'>;
-  /** Without data. */
+  /** The member's data directory, which has no data yet. */
   readonly disk: Disk;
   readonly clock: Clock;
   readonly logger: Logger;
   readonly openStore: (location: string) => Promise<BackupStore>;
-  /** Cancels the start. */
+  /** Cancels the member's startup. */
   readonly signal: AbortSignal;
 }
 
-/** Removes the copy of a backup, also that of a process that was killed. */
+/** Removes the local copy of a backup, including one that a killed process left behind. */
 export function removeDownload(dataDir: string): Promise<void> {
   return rm(join(dataDir, DOWNLOAD), { force: true });
 }
@@ -91,7 +94,10 @@ export class RestoreSource implements Restorer {
     }
   }
 
-  /** Null if it cannot be read now. That is no reason to use an older one. */
+  /**
+   * Returns the path of the backup, or null if it cannot be read right now. Such a failure is not a
+   * reason to restore an older backup.
+   */
   async #fetch(found: Found): Promise<string | null> {
     try {
       const path = await found.store.fetch(found, join(this.parts.config.dataDir, DOWNLOAD));
@@ -166,7 +172,10 @@ export class RestoreSource implements Restorer {
   }
 }
 
-/** Returns what the log says about the content. @throws ConfigError */
+/**
+ * Checks that the backup fits into the heap, and returns a summary of its content for the log.
+ * @throws ConfigError
+ */
 function requireFit(backup: EtcdBackup, location: string) {
   const { keyBytes } = heapLimits();
   const maxBytes = MEMORY_TOLERANCE * keyBytes;
@@ -180,7 +189,7 @@ function requireFit(backup: EtcdBackup, location: string) {
   );
 }
 
-/** Changes when the file is replaced. */
+/** Identifies one version of a file. The result changes when the file is replaced. */
 function versionOf({ location, modifiedTime, sizeBytes }: Found): string {
   return [location, modifiedTime, sizeBytes].join();
 }

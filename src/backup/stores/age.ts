@@ -6,17 +6,20 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 
 /* Encrypts backups in the format of age (https://age-encryption.org/v1). */
 
-/** The keys of `--backup-key-file`. The first one encrypts, and each one decrypts. */
+/** The keys of `--backup-key-file`. The first one encrypts, and any of them can decrypt. */
 export interface BackupKeys {
   encrypt(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer>;
   /**
-   * @param location of the backup, for errors
+   * @param location the location of the backup, for error messages
    * @throws ConfigError if no key fits, SnapshotStreamError, or the error of `chunks`
    */
   decrypt(chunks: AsyncIterable<Buffer>, location: string): AsyncIterable<Buffer>;
 }
 
-/** Reads a file as `age-keygen` writes it. No error shows its content. @throws ConfigError */
+/**
+ * Reads a key file in the format of `age-keygen`. Error messages never show its content. @throws
+ * ConfigError
+ */
 export async function readBackupKeys(path: string): Promise<BackupKeys> {
   const shown = `--backup-key-file ${path}`;
   const identities = readCredential(path, shown)
@@ -48,7 +51,10 @@ async function* decrypt(
   identities: readonly string[],
   noKeyText: string,
 ): AsyncIterable<Buffer> {
-  /** Errors that say nothing about the backup. The library has no classes for its own. */
+  /**
+   * Collects the errors that do not mean that the backup is damaged. The library has no error
+   * classes, so its own errors cannot be recognized by type.
+   */
   const failures: Error[] = [];
   const fail = (error: Error): never => {
     failures.push(error);

@@ -14,24 +14,30 @@ import {
   UnverifiedBackupError,
 } from './store.js';
 
-/** The pauses before a request is repeated. S3 expects that clients repeat after a status 5xx. */
+/** The backoff before each retry of a request. S3 expects clients to retry after a 5xx status. */
 const RETRY_PAUSES_MS = [200, 1_000];
-/** The limit for all pages of a listing, which is enough for the highest --backup-retention. */
+/**
+ * The limit on the total size of all pages of a listing. It is enough for the highest
+ * --backup-retention.
+ */
 const MAX_LISTING_BYTES = 64 * 1024 * 1024;
-/** Each page counts as at least this, so that their number is limited too. */
+/** Each page counts as at least this many bytes, so that the number of pages is limited too. */
 const MIN_PAGE_BYTES = 32 * 1024;
 const MAX_PROBLEM_LENGTH = 400;
-/** Listed names become parts of paths and URLs, so they must not lead out of their folder. */
+/** Listed names become parts of paths and URLs, so they must not point outside their folder. */
 const NOT_A_FILE_NAME = /[/\\]|^\.{0,2}$/;
 
-/** Stores are opened often. They share a client, because it keeps the credentials of a role. */
+/**
+ * Stores are opened often. They share one client, because the client caches the credentials of a
+ * role.
+ */
 const clients = new WeakMap<NodeJS.ProcessEnv, S3>();
 
-/** A request to the S3 store of the backups has failed. */
+/** A request to the S3 backup store has failed. */
 class BucketError extends RaftkvError {
   readonly code = 'STORAGE_BUCKET';
 
-  /** @param status of HTTP. Undefined if there was no valid response */
+  /** @param status the HTTP status, or undefined if there was no valid response */
   constructor(
     location: string,
     problem: string,
@@ -44,7 +50,7 @@ class BucketError extends RaftkvError {
     );
   }
 
-  /** The same request may succeed a moment later. */
+  /** Whether the same request may succeed when it is retried. */
   get isTransient(): boolean {
     return this.status === undefined || this.status === 429 || this.status >= 500;
   }
@@ -87,7 +93,8 @@ export class BackupBucket implements FileStore {
       const input = { Bucket, Prefix, Delimiter: '/', ContinuationToken: token };
       const page = await this.#send('', (options) => this.#s3.listObjectsV2(input, options));
       listedBytes += Math.max(JSON.stringify(page).length, MIN_PAGE_BYTES);
-      // The SDK takes any web page for an empty bucket, and a cluster would bootstrap without data.
+      // The SDK parses any web page as an empty bucket, which would make a cluster bootstrap
+      // without data.
       if (!page.Name && !page.Contents) throw invalid('got no listing (is this an S3 server?)');
       for (const { Key = '', LastModified, Size = 0 } of page.Contents ?? []) {
         if (!Key.startsWith(Prefix)) throw invalid('the listing ignores the prefix');
@@ -114,7 +121,8 @@ export class BackupBucket implements FileStore {
       await this.read({ name, sizeBytes }, verify);
       return sizeBytes;
     } catch (cause) {
-      // After a failed download it may be good, and the only backup there is.
+      // The object is deleted only if it is damaged. If just the download failed, it may be intact,
+      // and it may be the only backup.
       if (cause instanceof SnapshotStreamError) {
         await this.#discard((options) => this.#s3.deleteObject(this.#object(name), options));
       }
@@ -127,12 +135,15 @@ export class BackupBucket implements FileStore {
     try {
       await this.#send(name, (options) => this.#s3.deleteObject(this.#object(name), options));
     } catch (thrown) {
-      // Amazon reports success for a missing object, some other stores do not.
+      // Amazon reports success for a missing object, but some other stores do not.
       if (!(thrown instanceof BucketError && thrown.status === 404)) throw thrown;
     }
   }
 
-  /** A download with another length than the listing has failed, whatever its status is. */
+  /**
+   * A download whose length differs from the size in the listing has failed, regardless of its HTTP
+   * status.
+   */
   async read({ name, sizeBytes }: ListedFile, reader: FileReader): Promise<void> {
     const wrongLength = (bytes: number) =>
       new Error(`the download has ${bytes} bytes, expected ${sizeBytes}`);
@@ -187,7 +198,10 @@ export class BackupBucket implements FileStore {
     return { Bucket: this.bucket, Key: this.prefix + name };
   }
 
-  /** Removes an upload or an object, even during a stop. Never rejects: the first error counts. */
+  /**
+   * Removes an upload or an object, even during shutdown. Never rejects, because the caller reports
+   * the original error.
+   */
   async #discard(request: Request<unknown>): Promise<void> {
     await this.#send('', request, AbortSignal.timeout(DISCARD_UPLOAD_MS)).catch(() => undefined);
   }
@@ -222,7 +236,7 @@ export class BackupBucket implements FileStore {
       ending.abort();
       signal.throwIfAborted();
       const error = asError(thrown);
-      // An error with a system call is one of the local disk.
+      // An error that names a system call comes from the local disk.
       if (error instanceof RaftkvError || 'syscall' in error) throw error;
       const status = error instanceof RequestError ? error.status : undefined;
       throw new BucketError(this.locationOf(name), error.message, status);

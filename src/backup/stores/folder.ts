@@ -7,7 +7,7 @@ import { freeBytesAt, nullIfMissing, removeDurably } from '../../storage/files.j
 import { parseBackupName } from '../names.js';
 import { type FileReader, type FileStore, type ListedFile, type StoredFile } from './store.js';
 
-/** Free space that a backup leaves on the file system. */
+/** The free space that must remain on the file system after a backup. */
 const RESERVE_BYTES = 64 * 1024 * 1024;
 /** The incomplete backup of another member counts as abandoned after this time without a write. */
 const ABANDONED_MS = 3_600_000;
@@ -46,7 +46,10 @@ export class BackupFolder implements FileStore {
     return files;
   }
 
-  /** Reads the file again before it gets its name. @throws NoRoomError */
+  /**
+   * Reads the file back and verifies it before giving it its final name.
+   * @throws NoRoomError
+   */
   async write(
     name: string,
     chunks: AsyncIterable<Buffer>,
@@ -77,7 +80,7 @@ export class BackupFolder implements FileStore {
     return readFile(this.locationOf(name), reader);
   }
 
-  /** Removes what members have left that were killed during a backup. */
+  /** Removes partial files left by members that were killed during a backup. */
   async #removeAbandoned(nextName: string): Promise<void> {
     const next = parseBackupName(nextName);
     for (const { name, modifiedTime } of (await this.list()) ?? []) {

@@ -15,11 +15,12 @@ import type { BackupStore, FileStore, ListedFile } from './store.js';
 const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
 /**
- * Opens a folder, or a prefix of a bucket with the variables of AWS. It sends no request. The code
- * for S3 and for encryption is loaded only when it is used.
+ * Opens a folder, or a prefix in a bucket, which is configured by the AWS environment variables.
+ * Opening sends no request. The code for S3 and for encryption is loaded only when it is used.
  *
  * @param location a path, or an `s3://` URL that ends with a slash
- * @param keyFile with the keys that encrypt and decrypt. Null: backups are files of etcd
+ * @param keyFile the file with the keys that encrypt and decrypt. If null, backups are unencrypted
+ *   files in etcd's format
  * @param signal cancels all requests to a bucket
  * @throws ConfigError
  */
@@ -39,7 +40,7 @@ export async function openBackupStore(
  * Divides a location into the folder or prefix, and the name of a file in it. The name is null if
  * the location ends with a slash, is a whole bucket, or is a folder.
  *
- * @param missing what a path is that does not exist
+ * @param missing whether a path that does not exist is treated as a file or as a folder
  */
 export async function splitLocation(location: string, missing: 'file' | 'folder') {
   const url = parseS3Url(location);
@@ -92,12 +93,15 @@ function notEncrypted(location: string): ConfigError {
   );
 }
 
-/** Names order the backups, so an old one must not pass for a newer one. */
+/**
+ * Checks that a backup's name matches its content. Backups are ordered by name, so an old backup
+ * must not be mistaken for a newer one.
+ */
 async function requireTrueName(path: string, file: ListedFile, files: FileStore): Promise<void> {
   const location = files.locationOf(file.name);
   const claimed = parseBackupName(location);
   if (claimed === null) return;
-  // The reader of the backup verifies its hash.
+  // The hash is not checked here, because the code that reads the backup verifies it later.
   const found = await withBackup(path, { skipHashCheck: true }, (backup) => ({
     ...claimed,
     after: [] as readonly bigint[],
@@ -112,7 +116,9 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
         'to use it anyway, give it a plain name such as backup.db',
     );
   }
-  // `timelinesBefore` also names rival timelines. A restore waits anyway while those have backups.
+  // `timelinesBefore` also puts rival timelines into a name, and the content does not record them.
+  // Rejecting such a name does no harm, because a restore waits anyway while those timelines have
+  // backups.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);
@@ -124,7 +130,7 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
   );
 }
 
-/** Reads the first bytes. `all` begins with them again. */
+/** Reads the first bytes of a stream. `all` is the whole stream, including those bytes. */
 async function peek(chunks: AsyncIterable<Buffer>, length: number) {
   const rest = chunks[Symbol.asyncIterator]();
   let read = Buffer.alloc(0);

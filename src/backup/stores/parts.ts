@@ -1,10 +1,16 @@
-/** At most two parts are in memory. S3 allows 10,000 parts, and so 78 GiB. */
+/**
+ * The size of one part of an upload. At most two parts are in memory. S3 allows 10,000 parts, which
+ * limits a backup to 78 GiB.
+ */
 export const PART_BYTES = 8 * 1024 * 1024;
-/** While a part is sent, so much of the next one is read in each interval. */
+/** While a part is being sent, this many bytes of the next part are read every READ_AHEAD_MS. */
 const READ_AHEAD_BYTES = 256 * 1024;
 const READ_AHEAD_MS = 10_000;
 
-/** Divides an upload. All parts but the last have PART_BYTES: some stores require equal sizes. */
+/**
+ * Divides an upload into parts. All parts except the last have exactly PART_BYTES, because some
+ * stores require equal sizes.
+ */
 export class Parts {
   readonly #chunks: AsyncIterator<Buffer>;
   #pending: Buffer[] = [];
@@ -15,7 +21,7 @@ export class Parts {
     this.#chunks = chunks[Symbol.asyncIterator]();
   }
 
-  /** Empty after the last one. */
+  /** Returns the next part, or an empty buffer after the last one. */
   async next(): Promise<Buffer> {
     await this.#reading;
     await this.#readUpTo(PART_BYTES);
@@ -25,13 +31,16 @@ export class Parts {
     return all.subarray(0, PART_BYTES);
   }
 
-  /** A member ends a backup that is not read for a while, so a slow upload reads ahead. */
+  /**
+   * Waits for `upload`, and reads ahead while it is slow, because a member cancels a backup that
+   * has not been read for a while.
+   */
   async during<T>(upload: Promise<T>): Promise<T> {
     const readMore = () =>
       this.#readUpTo(Math.min(this.#pendingBytes + READ_AHEAD_BYTES, PART_BYTES));
     const timer = setInterval(() => {
       this.#reading = this.#reading.then(readMore);
-      this.#reading.catch(() => undefined); // `next` throws it
+      this.#reading.catch(() => undefined); // `next` throws the error
     }, READ_AHEAD_MS);
     return upload.finally(() => clearInterval(timer));
   }

@@ -7,7 +7,10 @@ export function readVariable(...names: string[]): string | undefined {
   return names.map((name) => process.env[name]?.trim()).find(Boolean);
 }
 
-/** Returns the proxy for a URL, with the rules of Go, and so of etcd. @throws ConfigError */
+/**
+ * Returns the proxy for a URL, following the same rules as Go, and therefore as etcd. @throws
+ * ConfigError
+ */
 export function proxyFor(url: URL): URL | undefined {
   const name = url.protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY';
   const given = readVariable(name, name.toLowerCase());

@@ -10,16 +10,22 @@ import { asError } from '../../lib/errors.js';
 import { sendRequest } from '../../lib/http.js';
 import { proxyFor, readVariable } from './proxy.js';
 
-/** A request fails when the store is silent for this time. */
+/** A request fails if the store sends nothing for this long. */
 const SILENCE_MS = 20_000;
-/** The same for a request with a body, of which buffers on the way can hide megabytes. */
+/**
+ * The same timeout for a request with a body. It is longer because network buffers can hold
+ * megabytes that have not reached the store yet.
+ */
 const UPLOAD_SILENCE_MS = 120_000;
 /** A body is hashed and sent in slices of this size. */
 const SLICE_BYTES = 256 * 1024;
-/** The limit for a response that is not a backup. A page of a listing has about a tenth of it. */
+/**
+ * The size limit for a response that is not a backup. A page of a listing is about a tenth of this
+ * size.
+ */
 const MAX_TEXT_BYTES = 4 * 1024 * 1024;
 
-/** The parts of a request of the SDK that this module uses. */
+/** The fields of an SDK request that this module uses. */
 interface SdkRequest {
   readonly method: string;
   readonly protocol: string;
@@ -33,7 +39,7 @@ interface SdkRequest {
 
 /**
  * Creates a client of the AWS SDK from the environment. The SDK finds the credentials unless the
- * variables contain keys. No error shows the value of a variable.
+ * variables contain keys. Error messages never show the value of a variable.
  *
  * @throws ConfigError
  */
@@ -56,9 +62,10 @@ export function createS3Client(): Sdk.S3 {
     ...(region && { region }),
     ...(credentials && { credentials }),
     forcePathStyle: style === 'path',
-    // BackupBucket repeats requests, because the SDK does not repeat a download that breaks off.
+    // BackupBucket retries requests itself, because the SDK does not retry an interrupted download.
     maxAttempts: 1,
-    // Many stores other than Amazon's support neither the newer checksums nor this header.
+    // Many stores other than Amazon's support neither the newer checksums nor the
+    // `Expect: 100-continue` header.
     requestChecksumCalculation: 'WHEN_REQUIRED',
     responseChecksumValidation: 'WHEN_REQUIRED',
     expectContinueHeader: false,
@@ -91,7 +98,10 @@ function loadSdk(): typeof Sdk {
   }
 }
 
-/** The SDK would keep the newline at the end of a secret, and ignore half a pair of keys. */
+/**
+ * Reads the access keys from the environment. The SDK would keep a trailing newline in a secret,
+ * and would ignore a key pair of which only one half is set.
+ */
 function readKeys() {
   const accessKeyId = readVariable('AWS_ACCESS_KEY_ID');
   const secretAccessKey = readVariable('AWS_SECRET_ACCESS_KEY');
@@ -116,7 +126,7 @@ export class RequestError extends Error {
     const way = proxy ? `${url.origin} through ${proxy.origin}` : url.origin;
     const error: Partial<Sdk.S3ServiceException> = asError(thrown);
     const status = error.$metadata?.httpStatusCode;
-    // Without a fault, the SDK could not parse the response.
+    // If the error has no `$fault`, the SDK could not parse the response.
     const explanation = error.$fault
       ? `${error.name}: ${error.message}`
       : '(is this an S3 server?)';
@@ -133,8 +143,9 @@ function describeCause(thrown: unknown): string {
 }
 
 /**
- * Buckets with Object Lock require a checksum, and MD5 is the one that all stores know. The SDK
- * does not send it, and would block the member while it computes the SHA-256 for the signature.
+ * Buckets with Object Lock require a checksum, and MD5 is the only one that all stores support. The
+ * SDK does not send it. The SHA-256 for the signature is also computed here, because the SDK would
+ * block the member while computing it.
  */
 async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
   if (body === undefined) return;
@@ -149,8 +160,9 @@ async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
 }
 
 /**
- * Sends the requests of the SDK for S3 and STS. Its own handler ignores the proxy variables, has no
- * limit for a response, and resolves names in the thread pool, which LevelDB needs.
+ * Sends the SDK's requests to S3 and STS. The SDK's own handler ignores the proxy variables, does
+ * not limit the size of a response, and resolves host names in the thread pool, which LevelDB
+ * needs.
  */
 async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: AbortSignal } = {}) {
   const { method, headers, body, query } = request;
@@ -192,7 +204,7 @@ async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: Abor
   return answer(statusCode < 300 ? xml : withoutSecrets(xml, request));
 }
 
-/** The message of an error can repeat the credentials of the request. */
+/** Removes secrets from an error response, which can echo the credentials of the request. */
 function withoutSecrets(xml: string, { headers, body }: SdkRequest): string {
   const secrets = [
     /Credential=([^/]+)/.exec(headers['authorization'] ?? '')?.[1],

@@ -20,7 +20,7 @@ import { alignedText, jsonLine } from '../print.js';
 import { note, writeOut } from '../stdio.js';
 import { parseWholeNumber } from '../values.js';
 
-/** Where the settings expect the folder of a member, on its machine. */
+/** Where the printed settings expect a member's certificate folder on that member's machine. */
 const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;
 const PEER_PORT = 2380;
@@ -40,7 +40,10 @@ function daysOf(text: string): number {
   throw badArguments(`--days: expected a number from 1 to ${AUTHORITY_DAYS}, found ${text}`);
 }
 
-/** A name is a folder, and a common name, which has at most 64 characters (RFC 5280). */
+/**
+ * The name is used as a folder name and as a common name, which has at most 64 characters (RFC
+ * 5280).
+ */
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;
   throw badArguments(`expected a name of at most 64 letters, digits and . _ - @, found "${name}"`);
@@ -57,7 +60,7 @@ function memberOf(text: string): Holder {
     );
   }
   const name = checkName(separator < 0 ? (hosts[0] ?? '') : text.slice(0, separator));
-  // Its certificate would authenticate it as the user who may do everything.
+  // The member's certificate would authenticate it as root, who may do everything.
   if (name === 'root') {
     throw badArguments('a member cannot be named root; did you mean --clients root?');
   }

@@ -37,7 +37,7 @@ import { consistencyOf, idOf } from '../values.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
-/** As Go writes %16x. */
+/** Formats an ID like Go's %16x. */
 const padded = (id: bigint): string => formatId(id).padStart(16);
 
 const peerUrls = parsed(peerUrlsOf, 'comma-separated peer URLs of the member');
@@ -185,7 +185,7 @@ function voterCountIn([text = '']: readonly string[]): number {
   return Number(text);
 }
 
-/** Confirms a change of the member in the first argument. */
+/** Formats the confirmation for a change to the member that the first argument names. */
 function changed(how: string) {
   return ({ header }: { header: { clusterId: bigint } }, { args }: { args: readonly string[] }) =>
     `Member ${padded(idOf(args[0]))} ${how} cluster ${padded(header.clusterId)}`;

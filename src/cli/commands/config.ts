@@ -8,7 +8,7 @@ import { toggle } from '../flags.js';
 import { jsonLine } from '../print.js';
 import { writeOut } from '../stdio.js';
 
-// These modules need much code of the server.
+// Loaded lazily, because this module imports much of the server.
 const installation = () => import('../installation.js');
 
 const check = defineCommand({
@@ -29,7 +29,7 @@ const check = defineCommand({
     const { identityAtStart } = await import('../../server/data-directory.js');
     const { config, warnings: ofOptions } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
-      // For other commands, such a file is a wrong argument. Here it is a finding.
+      // Other commands report a bad TLS file as a wrong argument. Here it is a result of the check.
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);

@@ -16,7 +16,7 @@ import { note, writeOut } from '../stdio.js';
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
 const CLUSTER_TOKEN = 'raftkv-dev';
-/** For the commands that a user may copy. On Windows they are those of PowerShell. */
+/** Shell syntax for the commands that we print for the user to copy. Windows uses PowerShell. */
 const SHELL = IS_WINDOWS
   ? { run: 'node ', set: '$env:', quote: '"', kill: 'taskkill /f /pid' }
   : { run: '', set: 'export ', quote: '', kill: 'kill -9' };
@@ -30,7 +30,10 @@ export interface Layout {
   readonly logFile: string;
 }
 
-/** Plans the members n1, n2, ... @param basePort 0: the ports in etcd's examples */
+/**
+ * Plans the members n1, n2, and so on.
+ * @param basePort 0 selects the ports that etcd's examples use
+ */
 export function planLayouts(members: number, directory: string, basePort: number): Layout[] {
   return Array.from({ length: members }, (_, position) => {
     const etcdPort = position === 0 ? 2379 : 12_379 + position * 10_000;
@@ -78,7 +81,7 @@ async function prepare(
     }
   }
   const { inspectBackup, restoreBackup } = await import('../../backup/restore/manual.js');
-  if (backup !== '') await inspectBackup(backup); // before data are deleted
+  if (backup !== '') await inspectBackup(backup); // before any data is deleted
   if (fresh) {
     const { requireUnused } = await import('../../storage/data-directory.js');
     for (const { dataDir } of layouts) if (fs.existsSync(dataDir)) await requireUnused(dataDir);
@@ -104,7 +107,7 @@ class Child {
   readonly process: ChildProcess;
   readonly #logStart: number;
   hasEnded = false;
-  /** `exit code 1` or `SIGKILL` */
+  /** Resolves to how the process ended, such as `exit code 1` or `SIGKILL`. */
   readonly ended: Promise<string>;
 
   constructor(
@@ -128,7 +131,8 @@ class Child {
   }
 
   /**
-   * Whether it leads, and its term. Null without an answer. Unlike a gRPC call this needs no user.
+   * Returns the member's leadership state and term, or null if it does not respond. It reads
+   * /metrics, which unlike a gRPC call needs no login.
    */
   async state() {
     try {
@@ -259,7 +263,7 @@ export const dev = defineCommand({
       );
     } finally {
       isStopping = true;
-      // Stop the members in any case, also when the terminal is closed and stdout fails.
+      // Always stop the members, even if the terminal was closed and stdout fails.
       for (const child of children) child.process.kill('SIGTERM');
       await Promise.all(children.map(({ ended }) => ended));
     }

@@ -40,7 +40,7 @@ const version = defineCommand({
   },
 });
 
-/** The commands by task, in the order of the help. */
+/** The commands grouped by task, in the order in which the help lists them. */
 export const commandsByTask: Readonly<Record<string, readonly Command[]>> = {
   'Run members': [server, dev, ...configCommands, version],
   'Read and write keys': [...keyCommands, txn, watch],

@@ -32,7 +32,7 @@ export function keyLines(kvs: readonly KeyValue[], { hex }: Globals, isValueOnly
   return kvs.flatMap(({ key, value }) => [...(isValueOnly ? [] : line(key)), ...line(value)]);
 }
 
-/** A flag that names a value of an enum of the API, in any case. Null unless it is given. */
+/** A flag whose value names a member of an API enum, ignoring case. It is null if not given. */
 function sortFlag<Value>(
   values: Readonly<Record<string, Value>>,
   describe: string,
@@ -256,7 +256,7 @@ const del = request({
   async request(call) {
     const message = delRequest(call);
     if (call.args.length > 1 && !call.flags.range) {
-      // As in etcdctl, users who meant two keys can interrupt the command.
+      // As in etcdctl, the delay lets a user who meant two separate keys interrupt the command.
       note(
         `deleting all keys from ${call.args.join(' up to, but not including, ')} in two ` +
           'seconds; --range avoids the delay',

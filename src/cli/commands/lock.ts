@@ -15,8 +15,8 @@ import { ttlSecondsOf } from '../values.js';
 import { keyLines } from './keys.js';
 
 /**
- * Share of the TTL that the command has to exit. A lock is at risk when a tenth of its TTL remains:
- * the command must be gone before.
+ * The fraction of the TTL that the command gets to exit. A lock is considered at risk when a tenth
+ * of its TTL remains, and the command must be gone before the TTL runs out.
  */
 const GRACE_PART = 0.08;
 
@@ -60,7 +60,7 @@ export const lock = defineCommand({
     const ttlMs = call.flags.ttl * 1000;
     let program: Program | undefined;
     const interrupted = interruption((signal) => {
-      // A terminal sends SIGINT to the command too. On Windows, all signals come from there.
+      // A terminal sends SIGINT to the command too. On Windows, all signals come from the terminal.
       const isFromTerminal = IS_WINDOWS || (signal === 'SIGINT' && [0, 1, 2].some(isatty));
       if (!isFromTerminal) program?.process.kill(signal);
     });
@@ -88,7 +88,7 @@ export const lock = defineCommand({
             setTimeout(() => started.process.kill('SIGKILL'), ttlMs * GRACE_PART).unref();
             note(`${message()}; terminating the command`);
           });
-          // The release of the lock aborts `lost` too.
+          // Stop listening first, because releasing the lock also aborts `lost`.
           const exitCode = await started.ended.finally(stopListening);
           return lost.aborted ? ExitCode.lockLost : exitCode;
         } finally {
@@ -131,7 +131,10 @@ export const holder = defineCommand({
   },
 });
 
-/** The holder chooses the name of its host, which must not control the terminal. */
+/**
+ * Replaces control characters. The holder chooses its own host name, which must not be able to
+ * control the terminal.
+ */
 function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');
 }

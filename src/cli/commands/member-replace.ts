@@ -60,7 +60,7 @@ export function planReplacement(
         `create a new cluster with \`raftkv snapshot restore\``,
     );
   }
-  // The failed member may have been removed already. Or the ID is wrong, which is likely when
+  // Either the failed member has already been removed, or the ID is wrong. A wrong ID is likely if
   // another member is down.
   if (failed === undefined && !joined?.isLearner && stopped.length > 0) {
     reject(
@@ -87,8 +87,8 @@ export function planReplacement(
 }
 
 /**
- * The ID of the failed member, or 0 if an interrupted run has removed it, so that its name is
- * unknown or belongs to the new member.
+ * The ID of the failed member, or 0 if an interrupted run has already removed it. In that case its
+ * name is unknown or belongs to the new member.
  * @throws Failure
  */
 export function findFailed(
@@ -106,7 +106,9 @@ export function findFailed(
   return id ?? 0n;
 }
 
-/** The cluster, after the member that answers has applied all committed changes. */
+/**
+ * Returns the state of the cluster after the responding member has applied all committed changes.
+ */
 async function currentReport(globals: Globals): Promise<ClusterReport> {
   await withClient(globals, (client) =>
     client.call(ClusterService.MemberList, { linearizable: true }),
@@ -160,7 +162,8 @@ export const replaceMember = defineCommand({
     }
     const signal = interruption();
     /**
-     * Repeats `attempt` until it returns a value. Also while the cluster is not ready for a change.
+     * Repeats `attempt` until it returns a value. Also retries while the cluster is not ready for
+     * the change.
      */
     const until = async <T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> => {
       for (;;) {
@@ -222,7 +225,7 @@ export const replaceMember = defineCommand({
         ? new Failure(ExitCode.interrupted, 'interrupted')
         : explain(thrown, globals);
       if (failure === null) throw thrown;
-      // The name of a member is unknown after its removal.
+      // Suggest the ID, because a member's name is no longer known after it has been removed.
       const how =
         isId(failed) || failedId === 0n ? '' : `, with ${formatId(failedId)} as the failed member`;
       throw new Failure(

@@ -27,7 +27,7 @@ export const repair = defineCommand({
   },
 });
 
-/** The endpoint of the member with the most data if that answers, and otherwise of another one. */
+/** Returns the endpoint of the member with the most data, or another one if it does not respond. */
 async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<string> {
   const ask = async (endpoint: string) => {
     const plan = await withEndpoint(globals, endpoint, (client) => planRepair(client, login));

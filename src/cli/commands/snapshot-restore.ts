@@ -1,4 +1,4 @@
-/* `raftkv snapshot restore` into a running cluster (docs/decisions/0041). */
+/* `raftkv snapshot restore` into a running cluster (docs/design/backups.md). */
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
@@ -28,7 +28,9 @@ import { withProgress } from '../progress.js';
 import { confirm, note, writeOut } from '../stdio.js';
 import { saveAt, saveToFile } from './snapshot-save.js';
 
-/** On each disk: the uploaded file, its records, and what LevelDB rewrites. */
+/**
+ * Each disk needs room for three copies: the uploaded file, its records, and LevelDB's rewrites.
+ */
 const COPIES = 3;
 /** How long the command waits for the first scheduled backup of the new timeline. */
 const BACKUP_WAIT_MS = 20_000;
@@ -37,7 +39,7 @@ const BACKUP_POLL_MS = 250;
 export interface RunningRestore extends BackupReading {
   readonly globals: Globals;
   readonly keyPath: string;
-  /** Empty: beside the backup. */
+  /** Where to save the current state. If empty, it is saved next to the backup. */
   readonly saveTo: string;
   readonly isConfirmed: boolean;
 }
@@ -81,7 +83,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
   });
 }
 
-/** Ends the restore that is under way. Rejects if it has replaced the data first. */
+/** Cancels the restore in progress. Rejects if the restore has already replaced the data. */
 export async function cancelRunning(client: Client): Promise<void> {
   const { members } = await client.call(ClusterStatusService.Members, {});
   const ids = new Set(members.map(({ status }) => status?.restoreId ?? 0n).filter(Boolean));
@@ -205,7 +207,7 @@ async function execute(
   }
 }
 
-/** Waits until the restored data are safe, or says that they are not. Never rejects. */
+/** Waits until the restored data has been backed up, or warns that it has not. Never rejects. */
 async function reportFirstBackup(client: Client, revision: number | null, signal: AbortSignal) {
   const clock = new SystemClock();
   const end = clock.now() + BACKUP_WAIT_MS;

@@ -106,7 +106,7 @@ export async function saveAt(
     await saveTo(file);
     const fullName = (backup: EtcdBackup) => nameFor(time, backup) + store.suffix;
     const stored = name ?? (await withBackup(file, { skipHashCheck: true }, fullName));
-    // Opened when the store reads it, so that its errors have a listener.
+    // The file is opened only when the store starts reading, so that its errors have a listener.
     const chunks: AsyncIterable<Buffer> = {
       [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
     };
@@ -115,7 +115,10 @@ export async function saveAt(
   });
 }
 
-/** A restore with a key does not take a backup without encryption from a folder, but waits. */
+/**
+ * Fails if the cluster encrypts its backups. A restore that has a key does not accept an
+ * unencrypted backup from a folder, and would wait instead.
+ */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await withClient(globals, (client) =>
     client.call(ClusterStatusService.Members, {}).catch((thrown: unknown) => {
@@ -158,7 +161,7 @@ export async function saveToFile(
   return version;
 }
 
-/** What was written cannot be taken back, so only the exit code says whether it is complete. */
+/** Output cannot be taken back, so only the exit code shows whether the snapshot is complete. */
 async function saveToStdout(globals: Globals): Promise<void> {
   if (isatty(STDOUT)) {
     throw badArguments('a snapshot is binary; redirect it to a file or pipe');
@@ -175,13 +178,13 @@ async function saveToStdout(globals: Globals): Promise<void> {
   throw commandError('the snapshot is damaged: its SHA-256 is wrong; save it again');
 }
 
-/** Synchronous, so that received data do not pile up in memory. */
+/** Writes synchronously, so that received data does not pile up in memory. */
 function writeAll(fd: number, blob: Uint8Array): void {
   for (let at = 0; at < blob.length;) {
     try {
       at += writeSync(fd, blob, at);
     } catch (thrown) {
-      // Standard output can be a pipe that does not block.
+      // Standard output may be a non-blocking pipe.
       if ((thrown as NodeJS.ErrnoException).code !== 'EAGAIN') throw thrown;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FULL_PIPE_PAUSE_MS);
     }
@@ -215,7 +218,10 @@ function receive(
   });
 }
 
-/** A list of one endpoint: of those that answer, one with a leader and the highest revision. */
+/**
+ * Returns a list with the single best endpoint. Among those that respond, it prefers voters, then
+ * members that have a leader, then the highest revision.
+ */
 async function latestEndpoints(
   globals: Globals,
   options: { readonly signal?: AbortSignal },

@@ -8,7 +8,7 @@ import { ExitCode } from '../failure.js';
 import { alignedText, humanBytes, jsonLine } from '../print.js';
 import { writeOut } from '../stdio.js';
 
-/** By the severity of the summary. A critical one makes the cluster unhealthy. */
+/** The exit code for each severity of the summary. A critical summary exits as unhealthy. */
 const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
   ok: ExitCode.ok,
   error: ExitCode.degraded,

@@ -96,7 +96,7 @@ async function readTxn([compares = [], success = [], failure = []]: string[][]):
   };
 }
 
-/** Reads a line like the command with the same name. */
+/** Parses a line in the same way as the command of the same name. */
 async function readOperation(line: string): Promise<Input<RequestOp>> {
   const [name = '', ...words] = (line.match(/"(?:[^"\\]|\\.)*"|'[^']*'|\S+/g) ?? []).map(unquote);
   const read = <Declared extends Flags>(flags: Declared) => {
@@ -121,7 +121,9 @@ async function readOperation(line: string): Promise<Input<RequestOp>> {
   );
 }
 
-/** What a compare can name, also in short, and the field of the request for its value. */
+/**
+ * The targets of a compare, with their short and long names and the request field for the value.
+ */
 const TARGETS = [
   { names: ['c', 'create'], target: Target.CREATE, field: 'createRevision' },
   { names: ['m', 'mod'], target: Target.MOD, field: 'modRevision' },

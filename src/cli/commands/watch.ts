@@ -44,7 +44,7 @@ function print({ header, events }: WatchResponse, globals: Globals): Output {
   ]);
 }
 
-/** Runs the command for one event after the other. */
+/** Runs the command once for each event, in order. */
 async function runForEach(
   { header, events }: WatchResponse,
   command: readonly string[],

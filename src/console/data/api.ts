@@ -16,7 +16,7 @@ export class UnreachableError extends Error {
  */
 export const session = signal<{ readonly user: string; readonly token: string } | null>(null);
 
-/** The cluster wants to know who calls: the page shows the login. */
+/** Set when the cluster requires authentication. The page then shows the login form. */
 export const needsLogin = signal(false);
 
 const UNAUTHENTICATED = 16;
@@ -59,7 +59,7 @@ export async function* stream<Reply>(
     for (;;) {
       const { value, done } = await reader.read();
       if (done) return;
-      // Only the new part is searched: a line can have many parts.
+      // Split only the new chunk, because one line can span many chunks.
       const lines = value.split('\n');
       lines[0] = rest + lines[0]!;
       rest = lines.pop() ?? '';
@@ -113,7 +113,7 @@ async function send(path: string, body: string, signal?: AbortSignal): Promise<R
   throw errorOf(failure, token);
 }
 
-/** @param token of the failed request. The user may have logged in since it was sent */
+/** @param token the token of the failed request. The user may have logged in since it was sent */
 function errorOf(
   { code, message = 'unknown error' }: Failure,
   token: string | undefined,

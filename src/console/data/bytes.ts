@@ -7,7 +7,7 @@ export type Bytes = string;
 const encoder = new TextEncoder();
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
-/** Most arguments of one call of String.fromCharCode. */
+/** The maximum number of arguments for one call of String.fromCharCode. */
 const CHUNK = 8192;
 
 function fromUint8Array(array: Uint8Array): Bytes {
@@ -57,7 +57,9 @@ export function showKey(key: Bytes): string {
 
 const MAX_LISTED_CHARACTERS = 500;
 
-/** For lists, which the browser could not lay out with keys of any length. */
+/**
+ * Shortens a key for display in lists, because the browser cannot lay out arbitrarily long keys.
+ */
 export function showKeyStart(key: Bytes): string {
   const text = showKey(key);
   return text.length > MAX_LISTED_CHARACTERS ? `${text.slice(0, MAX_LISTED_CHARACTERS)} …` : text;

@@ -22,7 +22,9 @@ interface Verdict {
 
 export interface Cluster {
   readonly members: readonly Member[];
-  /** Absent if the member no longer responds, or if a load balancer has chosen one of 0.3.0. */
+  /**
+   * Absent if the member no longer responds, or if a load balancer chose a member that runs 0.3.0.
+   */
   readonly verdict?: Verdict | undefined;
   /** The member that serves this page. */
   readonly servingId: string;
@@ -30,7 +32,7 @@ export interface Cluster {
 
 /** The latest known state; null before the first response. */
 export const cluster = signal<Cluster | null>(null);
-/** Why the state could not be read last time; null: it was. */
+/** Why the last attempt to read the state failed, or null if it succeeded. */
 export const clusterError = signal<string | null>(null);
 
 const REFRESH_MS = 2_000;
@@ -158,7 +160,7 @@ export async function refreshCluster(): Promise<void> {
     clusterError.value = null;
   } catch (error) {
     clusterError.value = messageOf(timeout.aborted ? new UnreachableError() : error);
-    // Nothing that this member says is current.
+    // The serving member is unreachable, so everything that it reported is out of date.
     const known = cluster.value;
     if (known && !(error instanceof ApiError)) cluster.value = withoutServing(known);
   }
@@ -171,7 +173,7 @@ function withoutServing({ members, servingId }: Cluster): Cluster {
   };
 }
 
-/** Reads the state again and again while the page is visible. */
+/** Polls the cluster state while the page is visible. */
 export async function keepClusterFresh(): Promise<never> {
   for (;;) {
     if (document.visibilityState === 'visible' && !needsLogin.value) await refreshCluster();

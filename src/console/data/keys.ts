@@ -1,7 +1,7 @@
 import { call, stream } from './api.js';
 import { type Bytes, endOfPrefix } from './bytes.js';
 
-/** A key with its value. Without a value, if only the key was read. */
+/** A key with its value. The value is empty if only the key was read. */
 export interface KeyEntry {
   readonly key: Bytes;
   readonly value: Bytes;
@@ -89,16 +89,13 @@ interface RawTxn {
   readonly responses?: readonly { readonly response_range?: RawRange }[];
 }
 
-/** `revision` 0: the key must not exist. */
+/** The modification revision that a key must have. 0 means that the key must not exist. */
 interface Condition {
   readonly key: Bytes;
   readonly revision: number;
 }
 
-/**
- * The result of a write that was made for one revision of a key: on a conflict, what the key holds
- * now.
- */
+/** The result of a conditional write. After a conflict, `current` is what the key holds now. */
 export type Saved =
   | { readonly isSaved: true; readonly revision: number }
   | { readonly isSaved: false; readonly revision: number; readonly current: KeyEntry | null };
@@ -124,7 +121,7 @@ async function changeIf(
   const found = responses
     .map(({ response_range: range }) => range?.kvs?.[0])
     .map((raw) => (raw ? entryOf(raw) : null));
-  // With several conditions, the first that is false.
+  // If there are several conditions, report the first one that failed.
   const broken = conditions.findIndex(
     (one, position) => (found[position]?.modRevision ?? 0) !== one.revision,
   );
@@ -231,20 +228,22 @@ export interface KeyState {
 export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState, void> {
   const state = await readKey(key, signal);
   yield state;
-  // The revision of the key itself may have been compacted.
+  // Watch from the revision of the read, because the key's own revision may have been compacted.
   for await (const events of watchKeys({ key, fromRevision: state.revision + 1 }, signal)) {
     const last = events.at(-1);
     if (last) yield { entry: last.isDelete ? null : last.entry, revision: last.entry.modRevision };
   }
 }
 
-/** For a deleted key, nothing says which event is the last one. */
+/**
+ * How long to wait for the history of a deleted key, where we cannot tell which event is the last.
+ */
 const LAST_EVENT_MS = 1_000;
 
 /**
- * All versions of a key since the last compaction, the newest first. At most `limit`.
+ * Returns up to `limit` versions of a key since the last compaction, newest first.
  *
- * @param lastRevision of the key; 0: it was deleted
+ * @param lastRevision the key's latest revision, or 0 if the key was deleted
  */
 export async function readHistory(
   key: Bytes,

@@ -13,7 +13,7 @@ export interface LeaseDetails {
 
 const PARALLEL = 16;
 
-/** In an order that stays the same. */
+/** Returns the IDs of all leases in a stable order. */
 export async function readLeaseIds(signal: AbortSignal): Promise<readonly string[]> {
   const { leases = [] } = await call<{ leases?: readonly { readonly ID: string }[] }>(
     'lease/leases',
@@ -63,7 +63,7 @@ async function inParallel<Item, Result>(
 export interface Participant {
   readonly entry: KeyEntry;
   readonly lease: LeaseDetails;
-  /** Null: the client has written none, as those of etcd. */
+  /** Null if the client wrote no label. etcd's clients write none. */
   readonly label: Label | null;
 }
 
@@ -76,7 +76,7 @@ interface Label {
 
 /** The participants of a lock or an election, in order. The first one holds the lock, or leads. */
 export interface LockQueue {
-  /** `once`: the only participant runs the work. */
+  /** For the kind `once`, there is only one participant, which runs the work. */
   readonly kind: 'lock' | 'election' | 'once';
   readonly name: Bytes;
   readonly participants: readonly Participant[];
@@ -95,18 +95,18 @@ export interface Coordination {
   readonly unread: number;
 }
 
-/** Leases without a lock that are read again at a time. */
+/** The maximum number of leases without a lock that are read again in one refresh. */
 const MAX_REREAD = 50;
-/** New leases that are read at a time. */
+/** The maximum number of new leases that are read in one refresh. */
 const MAX_NEW = 500;
 
 /**
  * Finds locks and elections by their keys: each participant has the key `<name>/<id of its lease>`.
  * etcd's clients and raftkv's use the same keys. Each lease needs a request of its own, so only the
- * leases of locks are read each time, and the others in turn.
+ * leases of locks are read each time, and the other leases are read in rotation.
  */
 export class CoordinationReader {
-  /** The one that was read last comes last. */
+  /** The known leases, with the most recently read one last. */
   readonly #leases = new Map<string, LeaseDetails>();
 
   async read(signal: AbortSignal): Promise<Coordination> {
@@ -159,7 +159,7 @@ function labelKeyOf(one: Registration): Bytes | undefined {
   return one.lease.keys.includes(key) ? key : undefined;
 }
 
-/** Labels, and the keys of jobs and assignments. */
+/** Whether the key is a label, or belongs to a job or an assignment. */
 function isBookkeeping({ key, lease }: Registration): boolean {
   return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/');
 }
@@ -202,7 +202,7 @@ function parseLabel(value: Bytes): Label | null {
   }
 }
 
-/** The lock `x/read` and the read-write lock `x` have values that tell them apart. */
+/** The lock `x/read` and the read-write lock `x` can be distinguished by their values. */
 function isValueOfLock(value: Bytes): boolean {
   return value === '' || value.startsWith('@raftkv/');
 }

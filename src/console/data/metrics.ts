@@ -68,7 +68,7 @@ async function readMetrics(signal: AbortSignal): Promise<string | null> {
   return response.ok ? response.text() : null;
 }
 
-/** Reads the metrics again and again while the page is visible, until `stop` is aborted. */
+/** Polls the metrics while the page is visible, until `stop` is aborted. */
 export async function collectSamples(stop: AbortSignal): Promise<void> {
   let before: Reading | null = null;
   while (!stop.aborted) {

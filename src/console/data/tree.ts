@@ -6,8 +6,8 @@ import { type KeyEvent, readRange } from './keys.js';
 /** Keys per request. */
 const PAGE = 200;
 /**
- * Children that are loaded at a time, if each needs a request of its own because it contains many
- * keys.
+ * The minimum number of children to load at a time. A child that contains many keys needs its own
+ * request.
  */
 const MIN_CHILDREN = 40;
 /** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
@@ -68,19 +68,19 @@ export type Row =
 /** A row that stays the same when other rows are added or removed. */
 export interface Place {
   readonly parent: Bytes;
-  /** Of the child; for `more`, where the next one belongs. */
+  /** The child's path or, for a `more` row, the position where the next child belongs. */
   readonly path: Bytes;
 }
 
 /**
  * The keys below a prefix as a tree. Only what is visible is loaded. There is no list of all rows,
- * which would have to be made again after each change.
+ * because it would have to be rebuilt after each change.
  */
 export class KeyTree {
   root: Folder;
   /** The tree contains all changes up to this revision. 0: nothing is loaded yet. */
   revision = 0;
-  /** For each request that has not been answered, the changes that its response may not contain. */
+  /** For each request in flight, the changes that its response may not contain. */
   readonly #missed = new Set<KeyEvent[]>();
   /** Increases with each change of the rows. */
   readonly changes = signal(0);
@@ -132,8 +132,8 @@ export class KeyTree {
   }
 
   /**
-   * The row of `place`. If it has disappeared, the one that follows, or the closed folder that
-   * contains it.
+   * Returns the row index of `place`. If that row has disappeared, returns the next row, or the
+   * closed folder that contains it.
    */
   indexOf({ parent, path }: Place): number {
     let folder = this.root;
@@ -278,7 +278,7 @@ export class KeyTree {
     }
   }
 
-  /** Removes a folder that is known to be empty, and those that contained nothing else. */
+  /** Removes a folder that is known to be empty, and any parents that become empty as a result. */
   #removeEmpty(folder: Folder): void {
     const { parent, prefix } = folder;
     if (parent === null || folder.next !== null || folder.children.length > 0) return;
@@ -299,12 +299,15 @@ export class KeyTree {
   #childOf(folder: Folder, path: Bytes): Child {
     if (!this.#isFolder(folder, path)) return { path, folder: null };
     const child = new Folder(path, folder);
-    // Many clients begin all keys with the separator. That folder says nothing by itself.
+    // Many clients start all keys with the separator. That folder is useless by itself, so open it.
     if (path === this.separator) setOpen(child, true);
     return { path, folder: child };
   }
 
-  /** Where to continue after `key`: behind its folder. Null: at the end. */
+  /**
+   * Returns where to continue loading after `key`, skipping the rest of its subfolder, or null at
+   * the end.
+   */
   #after(folder: Folder, key: Bytes, end: Bytes): Bytes | null {
     const path = this.#pathIn(folder, key);
     const next = this.#isFolder(folder, path) ? endOfPrefix(path) : `${key}\0`;
@@ -326,7 +329,7 @@ function setOpen(folder: Folder, isOpen: boolean): void {
   parent.open.sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
 }
 
-/** Where `path` is, or belongs. */
+/** Returns the index of `path`, or the index at which it would be inserted. */
 function placeOf(children: readonly Child[], path: Bytes): number {
   let low = 0;
   let high = children.length;

@@ -7,17 +7,18 @@ export const FORMATS: readonly Format[] = ['text', 'JSON', 'YAML', 'hex'];
 
 /** Larger values are not parsed, so that the page responds at once. */
 const MAX_PARSED = 256 * 1024;
-/** The parser of YAML is much slower than that of JSON. */
+/** The YAML parser is much slower than the JSON parser. */
 const MAX_PARSED_YAML = 64 * 1024;
 /**
- * Indentation can make deeply nested JSON any number of times larger. Then it is shown as it is.
+ * Indentation can make deeply nested JSON arbitrarily large. Above this size it is shown
+ * unformatted.
  */
 const MAX_LAID_OUT = 1024 * 1024;
 const MAX_SUMMARY = 200;
 
 /**
- * Null if a text field would change the value: it shows all line ends as `\n`, so they must be the
- * same.
+ * Returns null if a text field would change the value. A text field turns all line endings into
+ * `\n`, so the value must use only one kind.
  */
 function editableText(value: Bytes): string | null {
   const text = decodeText(value);
@@ -32,14 +33,14 @@ function readableText(value: Bytes): string | null {
 
 /** The start of a value, for lists. Takes the same time for any size. */
 export function summary(value: Bytes): string {
-  // A character has up to four bytes. The start must not end within one, or within a line end.
+  // A character takes up to four bytes. Do not cut inside a character or a line ending.
   const start = value.slice(0, 4 * (MAX_SUMMARY + 2));
   const whole = start === value ? value : start.replace(/(\r|[\xc0-\xff][\x80-\xbf]{0,3})$/, '');
   const text = readableText(whole) ?? toHex(start);
   return text.length > MAX_SUMMARY ? `${text.slice(0, MAX_SUMMARY)} …` : text;
 }
 
-/** Never throws: what a parser cannot read is text. */
+/** Never throws. Anything that the parsers cannot read is treated as text. */
 export function formatOf(value: Bytes): Format {
   const text = readableText(value);
   if (text === null) return 'hex';
@@ -52,7 +53,7 @@ export function formatOf(value: Bytes): Format {
 
 /**
  * The value as the user sees and edits it. `read` returns the bytes of the edited text, or throws
- * what is wrong with it.
+ * if the text is invalid.
  */
 export interface Presentation {
   readonly text: string;
@@ -101,7 +102,10 @@ function readJson(text: string): Bytes {
   return encodeText(checkedJson(text));
 }
 
-/** Does not build the value of the document: aliases and nested keys can make that of any size. */
+/**
+ * Does not build the document's value, because aliases and nested keys can make it arbitrarily
+ * large.
+ */
 function isYaml(text: string): boolean {
   if (text.length > MAX_PARSED_YAML) return false;
   try {

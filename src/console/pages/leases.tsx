@@ -73,7 +73,7 @@ interface LeaseRowProps {
   readonly onRevoke: (lease: LeaseDetails) => void;
 }
 
-/** Reads its lease itself, so only the visible ones are read. */
+/** Each row reads its own lease, so only the visible leases are read. */
 function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
   const { value: lease } = useLoaded((signal) => readLease(id, signal), [id], REFRESH_MS);
   const [first] = lease?.keys ?? [];

@@ -13,7 +13,7 @@ import { Link, linkTo } from '../router.js';
 
 const REFRESH_MS = 2_000;
 
-/** When this page has first seen a key. Clients of etcd store no times. */
+/** The time at which this page first saw each key. etcd's clients store no timestamps. */
 const firstSeen = new Map<string, number>();
 
 const HOLDS = { lock: 'holds the lock', election: 'leads', once: 'runs the work' };

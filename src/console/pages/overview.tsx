@@ -93,8 +93,8 @@ function Notice({ finding, onDisarm }: NoticeProps) {
 }
 
 /**
- * The members respond at slightly different times, and a busy cluster always has entries in
- * progress.
+ * A member that lags by at most this many entries is shown as up to date. Members respond at
+ * slightly different times, and a busy cluster always has entries in flight.
  */
 const IN_PROGRESS = 100;
 

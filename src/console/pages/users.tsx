@@ -102,7 +102,7 @@ export function UsersPage() {
 
 const ACCESS = { READ: 'read', WRITE: 'write', READWRITE: 'read and write' } as const;
 
-/** Answers: may this user read and write this key? */
+/** Shows whether a user may read and write a key. */
 function PermissionCheck({ users: { users, roles } }: { readonly users: Users }) {
   const [name, setName] = useState('');
   const [key, setKey] = useState('');

@@ -8,7 +8,7 @@ import { Failure } from '../parts/status.js';
 import { Link, linkTo, parameter, setParameters } from '../router.js';
 
 const MAX_EVENTS = 500;
-/** Of their keys and values, which are kept for the filter. */
+/** The maximum total size of the events' keys and values, which are kept for filtering. */
 const MAX_EVENT_BYTES = 32 * 1024 * 1024;
 
 interface SeenEvent extends KeyEvent {

@@ -41,7 +41,7 @@ export function Chart({ title, unit, times, series }: ChartProps) {
           {
             ...axis,
             space: 80,
-            // uPlot invents a range of days around a single time.
+            // With only one data point, uPlot would invent a time axis that spans days.
             values: (plot, ticks) => (plot.data[0].length < 2 ? [] : ticks.map(timeOfDay)),
           },
           { ...axis, size: 44 },
@@ -92,7 +92,9 @@ function timeOfDay(unixSeconds: number): string {
   return new Date(unixSeconds * 1000).toLocaleTimeString('en-GB');
 }
 
-/** The value of a custom property in the current theme, which a canvas cannot find out. */
+/**
+ * Resolves a custom property to its color in the current theme, which a canvas cannot do itself.
+ */
 function resolvedColor(container: HTMLElement, name: string): string {
   const before = container.style.color;
   container.style.color = `var(${name})`;

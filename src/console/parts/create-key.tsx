@@ -41,7 +41,7 @@ export function CreateKey({ prefix, onClose }: CreateKeyProps) {
   );
 }
 
-/** The chosen lease; a new one for a time to live. `0`: none. */
+/** Returns the chosen lease, a new lease if a time to live was entered, or `0` for no lease. */
 async function leaseIn(fields: FormData): Promise<string> {
   const ttl = Number(textIn(fields, 'ttl'));
   const lease = textIn(fields, 'lease');

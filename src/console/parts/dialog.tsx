@@ -35,7 +35,7 @@ interface ActionFormProps {
   /** The label of the button, which says what happens. */
   readonly action: string;
   readonly isDangerous?: boolean;
-  /** May throw: the message is shown, and the form stays open. */
+  /** If this throws, the message is shown and the form stays open. */
   readonly onSubmit: (fields: FormData) => Promise<unknown>;
   readonly onCancel?: () => void;
 }

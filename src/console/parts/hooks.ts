@@ -20,7 +20,7 @@ const RETRY_MS = 2_000;
  * Loads a value when the component appears, and again when one of `inputs` changes, or after a
  * failure.
  *
- * @param intervalMs also load it again and again, at most this often
+ * @param intervalMs if set, the value is also polled, at most this often
  */
 export function useLoaded<Value>(
   load: (signal: AbortSignal) => Promise<Value>,
@@ -61,9 +61,9 @@ export function useLoaded<Value>(
 }
 
 /**
- * Runs `follow` while the component is there, and again when it ends or fails. It is interrupted
- * while the page is hidden: a browser opens only six connections to a member, for all its pages
- * together.
+ * Runs `follow` while the component is mounted, and restarts it when it ends or fails. It is
+ * suspended while the page is hidden, because a browser opens only six connections to a member
+ * across all tabs.
  */
 export function useFollowed(
   follow: (signal: AbortSignal) => Promise<void>,

@@ -36,7 +36,7 @@ function useKey(path: Bytes) {
     }
   };
   useFollowed(follow, [path]);
-  /** Takes over what a response of a write says about the key, unless something newer is known. */
+  /** Adopts the key's state from the response to a write, unless a newer state is known. */
   const onSeen = (next: KeyState): void =>
     setState((last) => (last && last.revision >= next.revision ? last : next));
   return { current: state?.entry, failure, onSeen };
@@ -46,7 +46,7 @@ function useKey(path: Bytes) {
 export function KeyPanel({ path }: { readonly path: Bytes }) {
   const { current, failure, onSeen } = useKey(path);
   const [view, setView] = useState<'value' | 'history'>('value');
-  /** With the version of the key for which the dialog was opened. */
+  /** The open dialog, with the version of the key for which it was opened. */
   const [dialog, setDialog] = useState<{
     readonly kind: 'rename' | 'delete';
     readonly entry: KeyEntry;
@@ -96,7 +96,7 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
       {current !== undefined && view === 'history' && (
         <History path={path} current={current} onRestored={() => setView('value')} />
       )}
-      {/* Hidden, not removed: an edited value must survive a look at the history. */}
+      {/* Hidden instead of removed, so that unsaved edits survive viewing the history. */}
       {current !== undefined && (
         <div hidden={view !== 'value'}>
           <Editor path={path} current={current} onSeen={onSeen} />
@@ -154,13 +154,15 @@ interface EditorProps {
 }
 
 /**
- * The value as text. Saving succeeds only if the key still is as shown; otherwise both versions are
- * compared.
+ * Edits the value as text. Saving succeeds only if the key has not changed since it was shown.
+ * Otherwise the editor shows both versions for comparison.
  */
 function Editor({ path, current, onSeen }: EditorProps) {
   const [edit, setEdit] = useState<Edit | null>(null);
   const [isSaving, setSaving] = useState(false);
-  /** What the text is based on. Without edits, changes of others appear at once. */
+  /**
+   * The version that the text is based on. Without edits, changes by other clients appear at once.
+   */
   const base = edit ? edit.base : current;
   /** Null: the format that fits the value. */
   const [chosen, setChosen] = useState<Format | null>(null);

@@ -16,9 +16,12 @@ interface TreeProps {
   readonly separator: Bytes;
 }
 
-/** The keys with a prefix as a tree. The page gives it another `key` for another prefix. */
+/**
+ * Shows the keys with a prefix as a tree. The page passes a different `key` when the prefix
+ * changes.
+ */
 export function Tree({ prefix, separator }: TreeProps) {
-  // Keys that were searched for are a list: their folders are in the way.
+  // Search results are shown as a flat list, because folders would get in the way.
   const tree = useMemo(() => new KeyTree(prefix, prefix === '' ? separator : ''), []);
   const selected = parameter('key');
   const focus = useSignal<Place | null>(null);
@@ -127,7 +130,7 @@ function usePosition(
       const { place, index } = anchor.current;
       const now = tree.indexOf(place);
       if (list.current.scrollTop > 0) list.current.scrollTop += (now - index) * ROW_HEIGHT;
-      // At the top, new keys push the others down, but not the focused one out of view.
+      // At the top of the list, new keys push the others down, but the focused row stays in view.
       else if (now !== index) scrollTo(list.current, now);
     }
     keep();
@@ -196,12 +199,12 @@ interface TreeRowProps {
   readonly row: Row;
   readonly index: number;
   readonly isFocused: boolean;
-  /** The key that the address names. */
+  /** The key that is selected in the URL. */
   readonly selected: string;
   readonly onClick: () => void;
 }
 
-/** One element: while the user scrolls, dozens of rows appear in each frame. */
+/** Renders a single element, because dozens of rows appear in each frame while the user scrolls. */
 function TreeRow({ tree, row, index, isFocused, selected, onClick }: TreeRowProps) {
   const style = { height: `${ROW_HEIGHT}px`, paddingLeft: `${8 + row.depth * 16}px` };
   if (row.kind === 'more') return <MoreRow tree={tree} folder={row.parent} style={style} />;
@@ -260,7 +263,8 @@ function MoreRow({ tree, folder, style }: MoreRowProps) {
 }
 
 /**
- * More changes per second than this are not shown: they would only flicker, and load the member.
+ * Above this rate, live changes are not shown, because they would only flicker and put load on the
+ * member.
  */
 const MAX_CHANGES_PER_SECOND = 500;
 
@@ -288,7 +292,8 @@ function useLiveChanges(tree: KeyTree): boolean {
         tree.apply(events);
       }
     } catch (error) {
-      // Otherwise the tree still works, and the header says when the member does not respond.
+      // After other errors the tree still works, and the header shows if the member is not
+      // responding.
       if (error instanceof CompactedError) tree.reload();
     }
   };

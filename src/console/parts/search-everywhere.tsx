@@ -11,7 +11,10 @@ import { Failure } from './status.js';
 const KEYS_PER_REQUEST = 1_000;
 const VALUES_PER_REQUEST = 200;
 const MAX_RESULTS = 500;
-/** With more keys, a search costs the member so much that the user has to start it. */
+/**
+ * Above this many keys, a search is so expensive for the member that the user must start it
+ * explicitly.
+ */
 const MAX_UNASKED = 100_000;
 
 interface Progress {

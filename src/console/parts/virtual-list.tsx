@@ -18,7 +18,7 @@ const GROUP = 8;
  * same height.
  */
 export function VirtualList({ length, rowHeight, row, list, attributes }: VirtualListProps) {
-  /** Groups. */
+  /** Both values are measured in groups of rows. */
   const [first, setFirst] = useState(0);
   const [visible, setVisible] = useState(0);
   useLayoutEffect(() => {

@@ -31,28 +31,32 @@ import {
  *   items/<item>          the replica owns the item. The create revision is its token
  *
  * Invariant: a replica creates the key of an item only if it does not exist, works only while it
- * has the key, and deletes it only after the work has ended. shares.ts decides which ones it wants.
+ * has the key, and deletes it only after the work has ended. shares.ts decides which items a
+ * replica wants.
  */
 
-/** Each round reads all items, and the end of a lease deletes all keys of a replica at once. */
+/**
+ * The number of items is limited because each round reads all of them, and because the end of a
+ * lease deletes all of a replica's keys at once.
+ */
 const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
-/** Collects changes, because each round reads all items. */
+/** The delay before a round. It batches changes, because each round reads all items. */
 const ROUND_PAUSE_MS = 20;
-/** How long a round starts and stops work before the lease gets a turn to renew itself. */
+/** How long a round may start and stop work before it yields, so that the lease can be renewed. */
 const SLICE_MS = 10;
 
 /** The options of {@link Coordinator.assign}. */
 export interface AssignOptions {
   /**
-   * How long the items of a replica wait after it has crashed, in milliseconds. The server has a
+   * How long the items of a crashed replica stay unassigned, in milliseconds. The server enforces a
    * minimum. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Receives the errors that the coordinator's logger receives: the work of an item has thrown,
-   * another program has written the key of an item, or, without an item, the cluster has refused a
-   * request. The work and the request are repeated after a pause.
+   * Receives the same errors as the coordinator's logger: an item's work threw, another program
+   * wrote an item's key, or the cluster refused a request (`item` is then undefined). The work or
+   * the request is retried after a backoff.
    */
   readonly onError?: ((error: Error, item: string | undefined) => void) | undefined;
 }
@@ -63,7 +67,7 @@ const ITEMS = rule(
   'an array or another iterable of strings',
   (value) => typeof value === 'object' && Symbol.iterator in Object(value),
 );
-/** Half of a surrogate pair would come back from the cluster as another character. */
+/** Rejects lone surrogates, because they would come back from the cluster as another character. */
 const ITEM = rule(
   `a well-formed string of at most ${MAX_ITEM_LENGTH} characters`,
   (value) => typeof value === 'string' && value.length <= MAX_ITEM_LENGTH && !/\p{Cs}/u.test(value),
@@ -80,19 +84,22 @@ export interface AssignedItem extends Claim {
 
 /** What all sessions of an assignment share. */
 interface Settings {
-  /** With the namespace, for the log. */
+  /** The name including the namespace, for log messages. */
   readonly name: string;
   readonly prefix: string;
   readonly work: (assigned: AssignedItem) => unknown;
   readonly onFailure: (error: Error, item?: string) => void;
-  /** The end of the work that runs for each item, including the work of earlier leases. */
+  /**
+   * For each item with running work, a promise that resolves when the work ends. This includes work
+   * that began under earlier leases.
+   */
   readonly working: Map<string, Promise<void>>;
   /** Fires when the assignment or its coordinator is closed. */
   readonly closed: AbortSignal;
   items: readonly Item[];
 }
 
-/** This replica's part in spreading items. It works on its share until it is closed. */
+/** This replica's participation in `assign`. It works on its share until it is closed. */
 export class Assignment implements AsyncDisposable {
   readonly #settings: Settings;
   readonly #close: () => Promise<void>;
@@ -141,7 +148,7 @@ export class Assignment implements AsyncDisposable {
     });
   }
 
-  /** The items that this replica owns now, without those whose signal has fired. */
+  /** The items that this replica owns now, excluding items whose signal has fired. */
   get owned(): string[] {
     return this.#session?.owned ?? [];
   }
@@ -155,7 +162,7 @@ export class Assignment implements AsyncDisposable {
     this.#session?.wake();
   }
 
-  /** Aborts all work of this replica, and hands each item on when its work has ended. */
+  /** Aborts all work on this replica, and releases each item when its work has ended. */
   close(): Promise<void> {
     return this.#close();
   }
@@ -176,7 +183,7 @@ function checkedItems(items: Iterable<string>): Item[] {
   return toItems(names);
 }
 
-/** The value of this key is a label. */
+/** Returns the key that records an item's owner. Its value is a label (see holder.ts). */
 export function itemKey(name: string, item: string): string {
   return `${reservedPrefix(name, 'assign/')}items/${item}`;
 }
@@ -185,13 +192,13 @@ export function itemKey(name: string, item: string): string {
 interface Owned {
   readonly token: number;
   readonly stop: AbortController;
-  /** The lease or the key is gone. `stop` fires too. */
+  /** Aborted when the lease or the key is gone. `stop` fires too. */
   readonly lost: AbortController;
   /** `stop` has fired, and the work has ended or was abandoned. */
   isStopped: boolean;
 }
 
-/** A replica during one lease. */
+/** The state of a replica for the lifetime of one lease. */
 class Session {
   readonly #context: Context;
   readonly #settings: Settings;
@@ -199,7 +206,10 @@ class Session {
   readonly #replicaPrefix: string;
   readonly #itemPrefix: string;
   readonly #keys: LiveMap<string>;
-  /** An entry stays until `#keys` shows that its key is gone, so no released item starts again. */
+  /**
+   * An entry stays until `#keys` shows that its key is gone, so that a released item is not started
+   * again.
+   */
   readonly #owned = new Map<string, Owned>();
   readonly #lists = new WeakMap<Entry<string>, Replica>();
   readonly #checked = new WeakSet<Entry<string>>();
@@ -238,7 +248,7 @@ class Session {
     const watchEnded = this.#keys.signal;
     const removeListeners = [
       onAnyAbort([lease.signal, watchEnded], ({ reason }) => this.#loseAll(reason)),
-      // Does not wait for a round, which needs the cluster.
+      // Stop the work without waiting for a round, because a round needs the cluster.
       onAbort(closed, () => void this.#stopAndClose(closed.reason)),
     ];
     const balance = (operation: Operation) => this.#balance(operation);
@@ -276,8 +286,9 @@ class Session {
   }
 
   /**
-   * A lost lease can still exist after an outage, because a new leader extends all leases. This
-   * waits for the cluster, and releases each item when its own work has ended. Never rejects.
+   * Releases the keys of a lost lease. The lease can still exist after an outage, because a new
+   * leader extends all leases. This waits for the cluster, and releases each item as soon as its
+   * own work has ended. Never rejects.
    */
   async #releaseAfterLoss(): Promise<void> {
     const context = this.#context;
@@ -298,18 +309,18 @@ class Session {
       await revoke(context, leaseId);
     };
     const call = { signal: this.#settings.closed, timeoutMs: Infinity };
-    // After a failure, the keys end when the lease expires.
+    // If this fails, the keys are deleted when the lease expires.
     await run(context, call, releaseAll).catch(() => undefined);
   }
 
-  /** Compares the keys with the share of this replica after each change. Ends only by throwing. */
+  /** Reconciles the keys with this replica's share after each change. Ends only by throwing. */
   async #balance(operation: Operation): Promise<void> {
     const { clock } = this.#context;
     const { signal } = operation;
     let revision = 0;
     this.wake();
     for (;;) {
-      // Each round sees the writes of the one before.
+      // Wait until the mirror shows the writes of the previous round.
       await this.#keys.waitFor(revision, { signal, timeoutMs: Infinity });
       while (!this.#hasChanged && !signal.aborted) await this.#changed.wait();
       await clock.sleep(ROUND_PAUSE_MS, signal);
@@ -320,10 +331,10 @@ class Session {
     }
   }
 
-  /** Starts and stops work. Returns what to write. Each write does no harm if it arrives late. */
+  /** Starts and stops work, and returns the writes to send. Each is harmless if it arrives late. */
   async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.#lease;
-    // Shares follow from the published lists, so that all replicas compute the same ones.
+    // Shares are computed from the published lists, so that all replicas get the same result.
     const published = this.#keys.get(this.#replicaPrefix + id);
     const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
     // A replica that leaves lists nothing, so the others take each item as soon as it is free.
@@ -373,7 +384,7 @@ class Session {
     });
   }
 
-  /** Such a key may be somebody's data, so it is not replaced. */
+  /** Reports item keys that another program wrote. They may hold data, so they are not replaced. */
   #reportForeignKeys(): void {
     for (const entry of this.#entries(this.#itemPrefix)) {
       const { key, lease, value } = entry;
@@ -386,7 +397,7 @@ class Session {
     }
   }
 
-  /** Stops the work of keys that another client has deleted, and forgets those that are over. */
+  /** Stops the work for items whose key was deleted, and forgets them once it has stopped. */
   #forgetDeleted(): void {
     for (const [item, owned] of this.#owned) {
       const key = this.#itemPrefix + item;
@@ -431,7 +442,8 @@ class Session {
   }
 
   /**
-   * Ends after the signal has fired, so work that returns keeps its item.
+   * Runs the work of an item. It resolves only after the stop signal has fired, so work that
+   * returns keeps its item.
    * @param earlier the work that this process has begun for the item with an earlier lease
    */
   async #work(item: string, owned: Owned, earlier: Promise<void> | undefined): Promise<void> {
@@ -440,7 +452,7 @@ class Session {
     const signals = { stop: owned.stop.signal, lost: owned.lost.signal };
     const claim = createClaim(this.#itemPrefix + item, owned.token, this.#lease, signals);
     const assigned = Object.assign(claim, { item });
-    // Either can have ended since the round began.
+    // The assignment may have been closed, or the lease lost, since the round began.
     for (const end of [closed, this.#lease.signal]) if (end.aborted) owned.stop.abort(end.reason);
     const attempt = () =>
       supervise(this.#context, { assignment: name, item }, signals, () => work(assigned));

@@ -22,7 +22,7 @@ const DECIMAL: Codec<number> = {
 
 /**
  * An integer that many clients change without losing an update. It begins at 0, and is stored as
- * decimal text, whatever the codec of the namespace. Delete the key to reset it.
+ * decimal text, regardless of the namespace's codec. Delete the key to reset it.
  */
 export class Counter {
   readonly #context: Context;
@@ -46,17 +46,19 @@ export class Counter {
 
   /**
    * Adds to the value and returns the sum. Each call takes a read and a write, and the calls of one
-   * coordinator take turns. After an error with `maybeApplied`, the amount may have been added.
+   * coordinator run one at a time. After an error with `maybeApplied`, the amount may have been
+   * added.
    *
    * @param amount an integer, which can be negative. Default: 1
    * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer or the
-   *   sum is no safe integer; `COORDINATION_TIMEOUT` if earlier calls take up `timeoutMs`
+   *   sum is not a safe integer; `COORDINATION_TIMEOUT` if earlier calls use up `timeoutMs`
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkArgument('the amount of add', amount, is.integer);
     checkOptions('add', call, CALL);
     const context = this.#context;
-    // Of n concurrent swaps only one succeeds, so without turns they would take n² requests.
+    // Run additions one at a time. Only one of n concurrent swaps succeeds, so running them
+    // concurrently would take n² requests.
     const { additions, prefix } = context;
     const id = prefix + this.#key;
     const earlier = additions.get(id);

@@ -18,8 +18,8 @@ export interface LeadOptions {
   /** The value that observers see. Default: empty. */
   readonly value?: string | undefined;
   /**
-   * How long the others wait after the leader has crashed, in milliseconds. The server has a
-   * minimum. Default: 10,000.
+   * How long other candidates wait after the leader has crashed, in milliseconds. The server
+   * enforces a minimum. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /** Ends the campaign or the term. `lead` then resolves. */
@@ -37,7 +37,8 @@ export async function lead(
   checkArgument('the name of lead', name, is.string);
   checkArgument('the second argument of lead', work, is.function);
   checkOptions('lead', options, LEAD);
-  // If it resolved, a loop around it would never let the event loop run.
+  // Throw if the coordinator is already closed. If `lead` resolved instead, a loop around it would
+  // starve the event loop.
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
@@ -61,7 +62,7 @@ export async function lead(
       const err = asError(thrown);
       if (!isAborted) context.logger.warn({ ...subject, err }, 'a former leader has failed');
     } finally {
-      // The release ends the term too.
+      // Releasing the lock also ends the term.
       await lock.release();
     }
   }
@@ -71,7 +72,7 @@ export async function lead(
 export class LeaderTerm {
   /** The name of the election. */
   readonly name: string;
-  /** The fencing token: greater than that of every earlier leader. */
+  /** The fencing token. It is greater than the token of every earlier leader. */
   readonly token: number;
   readonly #context: Context;
   readonly #lock: Lock;
@@ -151,7 +152,10 @@ export function leader(
   return iterate(context, options, (operation) => observe(context, operation, name));
 }
 
-/** The owner of the oldest key leads. Can skip intermediate values, but never the latest. */
+/**
+ * Yields the leader, which is the owner of the oldest key. It can skip intermediate values, but
+ * never the latest.
+ */
 async function* observe(
   context: Context,
   operation: Operation,

@@ -8,13 +8,13 @@ import { CoordinationError } from '../errors.js';
 import type { Holder } from '../types.js';
 
 /*
- * A label says which process holds a lock, a term or a claim, and since when. It is a key of its
- * own, `<name>@<lease id>`, because other clients read the values of elections and of `once`. It is
- * not below `<name>/`, where etcd's clients would take it for a candidate. It has the lease of the
- * holder, and ends with it.
+ * A label says which process holds a lock, a term or a claim, and since when. It is a separate key,
+ * `<name>@<lease id>`, because other clients read the values of elections and of `once`. It is not
+ * below `<name>/`, where etcd's clients would mistake it for a candidate. It is attached to the
+ * holder's lease, and is deleted with it.
  */
 
-/** The longest time that a call takes after its timeout, to name the holder in its error. */
+/** How long a call may take after its timeout to look up the holder for its error. */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
 export type Operations = NonNullable<Txn['success']>;
@@ -34,8 +34,8 @@ export function putLabel(context: Context, name: string, lease: bigint): Operati
 }
 
 /**
- * Sends a transaction with the operations of a label. Repeats it without them for a user whose
- * permissions cover only the keys of the recipe itself.
+ * Sends a transaction that includes the operations in `label`. If permission is denied, it retries
+ * without them, because the user's permissions may cover only the keys of the recipe itself.
  */
 export async function withLabel<T>(
   label: Operations,
@@ -49,7 +49,7 @@ export async function withLabel<T>(
   }
 }
 
-/** Undefined if the key does not exist, or the user must not read it. */
+/** Reads a key. Returns undefined if it does not exist or the user may not read it. */
 export async function readIfPermitted(
   { client }: Context,
   { request }: Operation,
@@ -63,7 +63,7 @@ export async function readIfPermitted(
   }
 }
 
-/** @param owner the key that holds `name` */
+/** @param owner the key of the client that holds `name` */
 export async function readHolder(
   context: Context,
   operation: Operation,
@@ -93,7 +93,7 @@ export function isLabel(value: string): boolean {
   return parseLabel(value).pid !== undefined;
 }
 
-/** Empty if another program has written the key. */
+/** Parses a label. Returns an empty object if another program wrote the key. */
 function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   try {
     const { host, pid, since } = JSON.parse(value) as Record<string, unknown>;
@@ -105,14 +105,14 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   }
 }
 
-/** Completes "held by". */
+/** Returns the text that follows "held by" in an error message. */
 function describeHolder({ host, pid, since, lease }: Holder): string {
   return since === undefined
     ? `the client with lease ${lease}`
     : `process ${pid} on ${host} since ${since.toISOString()}`;
 }
 
-/** Adds the holder to the error of a timeout, if there is one and the cluster answers in time. */
+/** Adds the holder to a timeout error, if there is a holder and the cluster answers in time. */
 export async function withHolder(
   context: Context,
   timeout: CoordinationError,

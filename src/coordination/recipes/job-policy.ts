@@ -14,9 +14,12 @@ import {
 
 /* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
 
-/** The cursor and the clocks are written at least this often, so a new schedule begins there. */
+/**
+ * The cursor and the clock readings are written at least this often, so that a changed schedule
+ * starts from a recent time.
+ */
 const CHECKPOINT_MS = 10 * 60_000;
-/** A job keeps this number of failed ticks. They must fit into one transaction. */
+/** The maximum number of failed ticks that a job keeps. They must fit into one transaction. */
 export const MAX_FAILED_TICKS = 100;
 
 /**
@@ -45,7 +48,7 @@ export type Step = { readonly cursor: Position } & (
 );
 
 /**
- * Infinity: the schedule has ended.
+ * Returns the first tick after `time`, or Infinity if the schedule has ended.
  * @throws CoordinationError COORDINATION_BAD_ARGUMENT if the schedule is faulty
  */
 function tickAfter(schedule: Schedule, time: number): number {
@@ -65,7 +68,7 @@ function tickAfter(schedule: Schedule, time: number): number {
   );
 }
 
-/** Always false for a schedule that counts from the previous tick. */
+/** Whether `time` is a tick. Always false for a schedule that counts from the previous tick. */
 export function isOnSchedule(schedule: Schedule, time: number): boolean {
   return tickAfter(schedule, time - 1) === time;
 }
@@ -87,7 +90,10 @@ export function dueTicks(schedule: Schedule, cursor: Position, until: number, li
   return ticks;
 }
 
-/** The last tick from `first` to `until`. A binary search, because there can be millions. */
+/**
+ * Returns the last tick between `first` and `until`. It uses a binary search, because there can be
+ * millions of ticks.
+ */
 function latestTick(schedule: Schedule, first: number, until: number): number {
   let [latest, end] = [first, until];
   while (latest < end && tickAfter(schedule, latest) <= until) {
@@ -99,14 +105,14 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
   return latest;
 }
 
-/** The readings of each host. A replica that has restarted has two until its old lease expires. */
+/** Groups the clock readings by host. A restarted replica has two until its old lease expires. */
 export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
   return [...groupBy([...clocks.values()], ({ host }) => host).values()];
 }
 
 /**
- * The time that the clocks of most hosts have reached. Undefined if too few have published a
- * reading since the last restore.
+ * Returns the time that the clocks of a majority of hosts have reached, or undefined if too few
+ * hosts have published a reading since the last restore.
  */
 export function agreedTime(state: JobState, now: number): number | undefined {
   const timeSinceRestore = (reading: Stored<Reading>): number =>
@@ -124,7 +130,7 @@ function reachedByMost(times: readonly number[]): number {
 export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
   const own = state.clocks.get(self);
   if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
-  // A new job begins at the first readings.
+  // A new job starts at the time of its first readings, so do not replace them yet.
   if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
@@ -133,7 +139,7 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }
 
-/** Gives up all ticks that may have run in the history which a restore has discarded. */
+/** Returns the step that gives up all ticks that may have run in history lost by a restore. */
 export function restoreStep({ schedule }: Policy, state: JobState, from: Position, time: number) {
   const due = dueTicks(schedule, from, time, MAX_FAILED_TICKS);
   const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
@@ -155,7 +161,7 @@ export function nextStep(
   if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
   const { schedule, concurrency } = policy;
   const hasRoom = runs.size < concurrency;
-  // A tick keeps its place between its attempts, so that no later one overtakes it.
+  // A tick keeps its concurrency slot between attempts, so that no later tick overtakes it.
   for (const [tick, record] of [...ticks].slice(0, concurrency)) {
     if (runs.has(tick)) continue;
     if (record.attempts >= policy.maxAttempts) return { kind: 'giveUp', tick, record, cursor };

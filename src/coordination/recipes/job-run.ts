@@ -12,14 +12,14 @@ import { type JobKeys, putRecord, tickKey } from './job-state.js';
 import { type Claim, createClaim, isAbort, repeatUntilDone, supervise } from './work.js';
 
 /**
- * Further handovers of a tick count as attempts. Otherwise work that crashes a process which calls
- * `close()` on a crash would be repeated forever.
+ * The number of handovers of a tick that do not count as attempts. Without a limit, work that
+ * crashes its process would be retried forever if the process calls `close()` when it crashes.
  */
 const MAX_FREE_HANDOVERS = 10;
 
 /** One attempt to do the work of a tick. Work that stops early must throw. */
 export interface JobRun extends Claim {
-  /** The scheduled time. It can be long ago. */
+  /** The scheduled time. It can be far in the past. */
   readonly tick: Date;
   /** 1 for the first attempt. The first 10 attempts that `close()` interrupts do not count. */
   readonly attempt: number;
@@ -27,9 +27,9 @@ export interface JobRun extends Claim {
 
 /** What all attempts of a job on this replica share. */
 export interface RunSettings {
-  /** Its requests continue while the coordinator is closing. */
+  /** A context whose requests continue while the coordinator is closing. */
   readonly context: Context;
-  /** With the namespace, for the log. */
+  /** The name including the namespace, for log messages. */
   readonly name: string;
   readonly keys: JobKeys;
   readonly work: (run: JobRun) => unknown;
@@ -39,16 +39,16 @@ export interface RunSettings {
   readonly onFailure: (error: Error, tick?: Date, attempt?: number) => void;
 }
 
-/** An attempt on this replica. The cluster has counted it, and has its key. */
+/** An attempt on this replica. It has already been counted, and its run key exists. */
 export class Attempt {
-  /** The work has ended, or was abandoned. */
+  /** Resolves when the work has ended or was abandoned. */
   readonly ended: Promise<unknown>;
-  /** The cluster has the result, or has refused the record of a failure. */
+  /** Resolves when the cluster has stored the result, or has refused to record a failure. */
   readonly recorded: Promise<void>;
   readonly #runKey: string;
   readonly #tickKey: string;
   readonly #lost = new AbortController();
-  /** The write that takes this attempt out of the count, after `closed` has fired. */
+  /** The write that removes this attempt from the attempt count. Set when `closed` fires. */
   #handover: Promise<void> | undefined;
 
   constructor(
@@ -73,7 +73,7 @@ export class Attempt {
     this.#lost.abort(leaseLost(`key ${this.#runKey} was deleted`));
   }
 
-  /** Returns a function that records the result. Never rejects. */
+  /** Runs the work, and returns a function that records the result. Never rejects. */
   async #work(): Promise<() => Promise<void>> {
     const { context, name, keys, closed, onFailure } = this.settings;
     const release = { compare: [this.#isOwn()], success: [opDelete(this.#runKey)] };
@@ -85,7 +85,7 @@ export class Attempt {
       onAbort(this.lease.signal, () => over.abort(null)),
       onAbort(this.lease.signal, () => this.#lost.abort(this.lease.signal.reason)),
       onAnyAbort([this.#lost.signal, closed], ({ reason }) => stop.abort(reason)),
-      // Does not wait for the work, because the process may be killed before that has stopped.
+      // Record the handover at once, because the process may be killed before the work stops.
       onAbort(closed, () => {
         if (this.#lost.signal.aborted || this.handovers >= MAX_FREE_HANDOVERS) return;
         this.#handover = this.#writeOnce(this.#update(this.attempt - 1, this.handovers + 1));
@@ -93,10 +93,11 @@ export class Attempt {
     ];
     try {
       await this.#callWork(stop.signal);
-      // Also after a loss. Otherwise work that blocks the event loop would run on every replica.
+      // Record success even if the claim was lost. Otherwise work that blocks the event loop would
+      // run on every replica.
       const done = [opDelete(this.#tickKey), opDelete(tickKey(keys.failed, this.tick))];
       const write = () => this.#write({ success: [...done, opTxn(release)] });
-      // The run key stays meanwhile. Giving up would make the tick run again.
+      // Retry while keeping the run key, because giving up would make the tick run again.
       return () => repeatUntilDone(context, context.signal, onFailure, write);
     } catch (thrown) {
       const error = asError(isAbort(thrown, stop.signal) ? stop.signal.reason : thrown);
@@ -128,7 +129,10 @@ export class Attempt {
     return isCreatedAt(this.#runKey, this.token);
   }
 
-  /** Does not bring back a tick that is done, or whose key an operator has deleted. */
+  /**
+   * Returns a transaction that updates the tick's record. It does not recreate the record if the
+   * tick is done or an operator has deleted its key.
+   */
   #update(attempts: number, handovers: number, error?: string): Txn {
     const isHandedOver = handovers > this.handovers;
     const record = { attempts, handovers, isHandedOver, writer: this.lease.id, error };
@@ -138,7 +142,7 @@ export class Attempt {
     };
   }
 
-  /** Waits for an unavailable cluster, until the coordinator is closed. */
+  /** Sends a write. If the cluster is unavailable, it retries until the coordinator is closed. */
   async #write(txn: Txn): Promise<void> {
     const { context } = this.settings;
     await run(context, { timeoutMs: Infinity }, ({ repeatable }) =>
@@ -146,7 +150,7 @@ export class Attempt {
     );
   }
 
-  /** Reports a refusal, and does not repeat the write. Never rejects. */
+  /** Like `#write`, but a refused write is reported and not retried. Never rejects. */
   #writeOnce(txn: Txn): Promise<void> {
     const { context, onFailure } = this.settings;
     return this.#write(txn).catch((thrown: unknown) => {

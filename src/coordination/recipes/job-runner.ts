@@ -27,7 +27,7 @@ import { runWhileLeased } from './work.js';
 /** A host that finds itself alone waits this long for others, before it trusts its own clock. */
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
-/** The replica whose attempt has failed waits longer than the others, since it may be the cause. */
+/** The extra backoff of the replica whose attempt failed, because it may be the cause. */
 const SAME_REPLICA_PAUSE_MS = 500;
 /** The wall clock can jump, so a replica reads it at least this often. */
 const MAX_SLEEP_MS = 60_000;
@@ -46,10 +46,10 @@ export interface JobSettings extends RunSettings, Policy {
 /** Ticks that are given up together. */
 interface FailedTicks {
   readonly ticks: readonly number[];
-  /** Names them in the message. */
+  /** Describes the ticks in the error message. */
   readonly what: string;
   readonly error: string;
-  /** Delete their active keys. */
+  /** The operations that delete the active keys of these ticks. */
   readonly deletions: Operations;
 }
 
@@ -57,14 +57,17 @@ interface FailedTicks {
 export class JobRunner {
   /** Includes attempts that began under earlier leases, until their results are recorded. */
   readonly #attempts = new Set<Attempt>();
-  /** When each tick may begin again, by the revision of its record. On the monotonic clock. */
+  /** When the backoff of each tick ends, on the monotonic clock. Keyed by its record's revision. */
   #pauses = new Map<number, number>();
   /** The cursor at the last read. Only a restore moves it back. */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
   /** When the wait for other hosts ends. Undefined if there are others. */
   #aloneUntil: number | undefined;
-  /** When this replica saw a restore during that wait. Later ticks cannot have run before it. */
+  /**
+   * When this replica saw a restore while it waited for other hosts. Ticks after this time cannot
+   * have run before the restore.
+   */
   #restoreSeenAt: number | undefined;
   /** Ends the wait of the current round. */
   #woken = new AbortController();
@@ -75,7 +78,7 @@ export class JobRunner {
     this.#newSince = settings.context.clock.now();
   }
 
-  /** Takes part until the lease is lost, or until the job is closed and its attempts have ended. */
+  /** Runs ticks until the lease is lost, or until the job is closed and its attempts have ended. */
   async takePart(lease: Lease): Promise<void> {
     const { context, keys, closed, onFailure } = this.settings;
     this.#aloneUntil = undefined;
@@ -88,8 +91,8 @@ export class JobRunner {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // Only for a faulty schedule. A refusal concerns all hosts, and if all withdrew, the first
-        // one to return would trust its own clock.
+        // Withdraw the reading only if the schedule is faulty. A refusal by the cluster affects all
+        // hosts, and if they all withdrew, the first one to return would trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -101,7 +104,8 @@ export class JobRunner {
       // Limits the wait for a cluster that refuses a result.
       this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
     ]);
-    // After a loss, the others must still wait for the work, but this replica need not.
+    // If the lease was lost, revoke it only after the work has ended, so that other replicas keep
+    // waiting. This replica does not have to wait for that.
     if (lease.signal.aborted) void this.untilEnded().then(() => lease.close());
     else await lease.close();
   }
@@ -122,8 +126,8 @@ export class JobRunner {
     const now = process.unixMs();
     const publishInMs = clockDueAt(schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      // A new job begins at its first readings. They give the time of the call, because a tick can
-      // pass before the cluster answers.
+      // A new job starts at the time of its first readings. They report when `job()` was called,
+      // because a tick can pass before the cluster answers.
       const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
       const time = now - ageMs;
       const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
@@ -137,7 +141,7 @@ export class JobRunner {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
-    // With other hosts, the clock of this one is not trusted.
+    // This host's clock dates a restore only if there are no other hosts.
     const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
     this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
@@ -149,8 +153,8 @@ export class JobRunner {
   }
 
   /**
-   * Stops attempts whose keys are gone. Releases a key whose attempt has ended without doing that,
-   * and returns true then.
+   * Stops attempts whose run keys are gone. If an attempt has ended without deleting its run key,
+   * deletes that key and returns true.
    */
   async #reconcileAttempts(operation: Operation, lease: Lease, { runs }: JobState) {
     const attempts = [...this.#attempts];
@@ -166,7 +170,9 @@ export class JobRunner {
     return true;
   }
 
-  /** The pause of a tick begins when this replica sees that it does not run. */
+  /**
+   * Updates the backoffs. A tick's backoff begins when this replica sees that it is not running.
+   */
   #updatePauses({ ticks, runs }: JobState, lease: Lease): void {
     const { context, backoffMs: firstMs } = this.settings;
     const backoff = { firstMs, maxMs: Math.max(firstMs, MAX_BACKOFF_MS) };
@@ -208,7 +214,7 @@ export class JobRunner {
     };
     const step = nextStep(settings, state, time, isPausing);
     if (step?.kind !== 'begin') return step;
-    // The work of an earlier lease may still be stopping, or its result may be on its way.
+    // Work from an earlier lease may still be stopping, or its result may still be in flight.
     const attempts = [...this.#attempts];
     const isBusy = attempts.length >= settings.concurrency;
     return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
@@ -320,8 +326,8 @@ export class JobRunner {
    * Writes a step, unless another replica was faster. Closing the job does not interrupt this,
    * because an attempt that was counted must be handed over.
    *
-   * @param witnessKey is read afterwards. It tells who has won, even if the client has repeated the
-   *   request after a lost response
+   * @param witnessKey a key that the transaction reads last. It shows which replica won, even if
+   *   the client has repeated the request after a lost response
    */
   async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
     const { context, keys } = this.settings;

@@ -16,17 +16,23 @@ import { reservedPrefix } from './own-keys.js';
  *   active/runs/<tick>        a replica runs the tick, with its lease. The value is a label
  *   failed/<tick>             the tick was given up
  *
- * A tick that is done has no key, and neither has one that has not begun. So the number of keys
+ * A tick that is done has no key, and neither does a tick that has not begun. So the number of keys
  * does not depend on the frequency or the age of the job, and recording a success needs no space.
  *
  * Invariant: each transaction that begins or gives up a tick compares and writes the cursor, so the
  * replicas make these decisions one after the other.
  */
 
-/** A restore raises the revision at twice this rate, and a busy cluster writes at half of it. */
+/**
+ * The write rate that separates a restore from normal load. A restore raises the revision at twice
+ * this rate, and a busy cluster writes at half of it.
+ */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
-/** The raise by a member whose clock is behind, and the one that etcd's documentation suggests. */
+/**
+ * How much a restore raises the revision on a member whose clock is behind. etcd's documentation
+ * suggests the same amount.
+ */
 const RESTORE_BUMP = 1_000_000_000;
 
 /** A time in milliseconds since 1970, and the cluster in which it was written. */
@@ -47,9 +53,9 @@ export interface Cursor extends Stamp {
 /** A tick that has begun, or was given up. */
 export interface TickRecord {
   readonly attempts: number;
-  /** The attempts that were handed over by `close()`, and are not in `attempts`. */
+  /** The number of attempts that `close()` handed over. They are not counted in `attempts`. */
   readonly handovers?: number | undefined;
-  /** The last attempt was handed over, so it has no result and has not crashed. */
+  /** Whether the last attempt was handed over. If so, its missing result does not mean a crash. */
   readonly isHandedOver?: boolean | undefined;
   /** The lease of the replica that has written the record. */
   readonly writer: string;
@@ -64,7 +70,7 @@ export interface JobState {
   readonly revision: number;
   readonly clusterId: string;
   readonly cursor: Stored<Cursor> | undefined;
-  /** By lease ID. */
+  /** The clock readings, by lease ID. */
   readonly clocks: ReadonlyMap<string, Stored<Reading>>;
   readonly ticks: ReadonlyMap<number, Stored<TickRecord>>;
   readonly runs: ReadonlyMap<number, KeyValue>;
@@ -97,7 +103,8 @@ export class JobKeys {
     const { key, rangeEnd } = prefixRange(this.active);
     const { header, kvs } = await client.get(key, { rangeEnd }, request);
     const cursor = kvs.find((kv) => kv.key.toString() === this.cursor);
-    // A restore gives the leases other IDs. Their keys no longer stand for a replica.
+    // A restore changes lease IDs. Ignore readings whose name no longer matches their lease,
+    // because they do not belong to a live replica.
     const clocks = below(this.clocks, kvs).filter(([id, kv]) => id === formatPaddedId(kv.lease));
     return {
       revision: header.revision,
@@ -114,7 +121,7 @@ export class JobKeys {
     return parseRecords(this.failed, (await client.get(key, { rangeEnd }, request)).kvs);
   }
 
-  /** True if no other replica has decided since `state`, and the tick has not changed either. */
+  /** Returns comparisons that hold if neither the cursor nor the tick has changed since `state`. */
   isCurrent({ cursor, ticks }: JobState, tick?: number) {
     const isUnchanged = (key: string, modRevision = 0) =>
       compare(key, 'modRevision', '=', modRevision);
@@ -152,7 +159,7 @@ export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: numb
   return stamp.clusterId !== state.clusterId || state.revision - stamp.modRevision >= maxWrites;
 }
 
-/** The keys with the prefix, each with the rest of its name. */
+/** Returns the keys with the prefix, each paired with the part of its name after the prefix. */
 function below(prefix: string, kvs: readonly KeyValue[]): [string, KeyValue][] {
   return kvs
     .filter(({ key }) => key.toString().startsWith(prefix))

@@ -15,8 +15,8 @@ import { requireUnreserved } from './own-keys.js';
 import { callBack, participate } from './work.js';
 
 /*
- * The interface of a job. job-state.ts has its keys, job-policy.ts decides what happens next,
- * job-runner.ts carries that out, and job-run.ts runs one attempt.
+ * The public interface of a job. job-state.ts defines its keys, job-policy.ts decides what happens
+ * next, job-runner.ts carries that out, and job-run.ts runs one attempt.
  */
 
 const DEFAULT_MAX_ATTEMPTS = 5;
@@ -25,11 +25,11 @@ const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
 const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
 /** A shorter window would skip ticks while the cluster elects a leader. */
 const MIN_CATCH_UP_WINDOW_MS = 10_000;
-/** Each replica reads the keys of all running ticks after each change. */
+/** Limited because each replica reads the keys of all running ticks after each change. */
 const MAX_CONCURRENCY = 100;
 const MAX_LISTED_TICKS = 1_000;
 
-/** The options of {@link Coordinator.job}. All replicas should have the same. */
+/** The options of {@link Coordinator.job}. All replicas should use the same options. */
 export interface JobOptions {
   /**
    * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
@@ -41,8 +41,8 @@ export interface JobOptions {
   /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
   readonly maxAttempts?: number | undefined;
   /**
-   * The pause after the first failed attempt, in milliseconds. It doubles with each further one, up
-   * to 10 minutes. A longer pause stays as it is. Default: 10,000.
+   * The backoff after the first failed attempt, in milliseconds. It doubles with each further
+   * failure, up to 10 minutes. A value above 10 minutes is used unchanged. Default: 10,000.
    */
   readonly backoffMs?: number | undefined;
   /**
@@ -56,14 +56,15 @@ export interface JobOptions {
    */
   readonly catchUpWindowMs?: number | undefined;
   /**
-   * How long the others wait after the replica that runs a tick has died, in milliseconds. Default:
-   * 10,000.
+   * How long other replicas wait after the replica that runs a tick has died, in milliseconds.
+   * Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * Receives the errors that the coordinator's logger receives: each failed attempt of this
-   * replica, `COORDINATION_GAVE_UP` on one of the replicas for ticks that are given up or skipped,
-   * and without a tick the errors of the schedule and the refusals of the cluster.
+   * Receives the same errors as the coordinator's logger:
+   * - each failed attempt on this replica;
+   * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
+   * - errors from the schedule and requests that the cluster refused, with `tick` undefined.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
@@ -91,9 +92,9 @@ const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTi
 export interface TickStatus {
   /** The scheduled time. */
   readonly tick: Date;
-  /** The attempts that have begun. */
+  /** The number of attempts that have begun. */
   readonly attempts: number;
-  /** A replica runs it now. */
+  /** Whether a replica is running the tick now. */
   readonly isRunning: boolean;
   /** Why its last attempt has failed, or why it was given up. */
   readonly error?: string | undefined;
@@ -101,13 +102,13 @@ export interface TickStatus {
 
 /** The result of {@link Job.status}. Both lists begin with the oldest tick. */
 export interface JobStatus {
-  /** The ticks that run, wait for another attempt, or are due. Up to 1000 that are due. */
+  /** The ticks that are running, waiting for a retry, or due. At most 1000 due ticks are listed. */
   readonly pending: readonly TickStatus[];
   /** The latest 100 ticks that were given up. */
   readonly failed: readonly TickStatus[];
 }
 
-/** This replica's part in a job. It runs ticks until it is closed. */
+/** This replica's participation in a job. It runs ticks until it is closed. */
 export class Job implements AsyncDisposable {
   readonly #settings: JobSettings;
   readonly #close: () => Promise<void>;
@@ -185,11 +186,11 @@ export class Job implements AsyncDisposable {
   }
 
   /**
-   * Makes a past tick pending again, with all its attempts: one that was given up, skipped or done.
-   * Does not wait for the work, and has no effect on a tick that is pending.
+   * Makes a past tick pending again and resets its attempt count. The tick may have been given up,
+   * skipped or completed. Does not wait for the work, and has no effect on a tick that is pending.
    *
-   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that is still ahead,
-   *   and for a time that is neither on the schedule nor a failed tick
+   * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT` for a tick that the job has not
+   *   reached yet, and for a time that is neither on the schedule nor a failed tick
    */
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);
@@ -197,7 +198,7 @@ export class Job implements AsyncDisposable {
     await run(this.#settings.context, call, (operation) => this.#retry(operation, tick.getTime()));
   }
 
-  /** Aborts the runs of this replica, and waits until they have ended. Others complete them. */
+  /** Aborts this replica's runs and waits for them to end. Other replicas complete the ticks. */
   close(): Promise<void> {
     return this.#close();
   }

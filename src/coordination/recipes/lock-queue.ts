@@ -8,23 +8,23 @@ import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
  * prefix. The keys form a queue, ordered by create revision. A key leaves the queue when it is
  * deleted or its lease expires.
  *
- * The recipes of the coordinator use it over a client, and the server's services Lock and Election
+ * The coordinator's recipes use it through a client. The server's Lock and Election services use it
  * inside a member.
  */
 
 /** The key space, as the queue uses it. */
 export interface QueueStore {
   /**
-   * Whether a serializable read shows who owns a lock. It needs no message to other members.
-   * Followers, new leaders and leaders that were paused can be so far behind that they still have
-   * the key of a client whose lease has expired.
+   * Whether a serializable read, which needs no message to other members, is enough to show who
+   * owns a lock. Followers, new leaders and leaders that were paused can lag so far behind that
+   * they still have the key of a client whose lease has expired.
    */
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
-   * The keys that block a key with this create revision, the newest first. Without this method
-   * every older key with the prefix does, as in etcd.
-   * @param found some of the older keys with the prefix: as many as there are permits, or all
+   * Returns the keys that block a key with this create revision, newest first. Without this method,
+   * every older key with the prefix blocks it, as in etcd.
+   * @param found older keys with the prefix, at most as many as there are permits
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
   /**
@@ -49,8 +49,8 @@ export interface QueueRules {
 }
 
 /**
- * Locks and elections have one owner. These are the keys of etcd's services, etcdctl and Go's
- * `concurrency` package.
+ * The rules for locks and elections, which have one owner. They use the same keys as etcd's
+ * services, etcdctl and Go's `concurrency` package.
  */
 export function exclusive(name: Bytes): QueueRules {
   const prefix = Buffer.concat([toBuffer(name), Buffer.from('/')]);
@@ -69,7 +69,7 @@ export interface QueuedKey {
 export interface QueuePosition extends QueuedKey {
   readonly isOwner: boolean;
   readonly revision: number;
-  /** The key as it was found. Null: it was created. */
+  /** The key if it already existed, or null if `enqueue` created it. */
   readonly found: KeyValue | null;
 }
 
@@ -79,9 +79,9 @@ export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
 }
 
 /**
- * Creates the key at the end of the queue, or finds it there: a repeated call does not create it
- * again.
- * @param also executed together with the creation
+ * Creates the key at the end of the queue, or finds it if it exists, so that a repeated call is
+ * safe.
+ * @param also operations to execute in the transaction that creates the key
  */
 export async function enqueue(
   store: QueueStore,
@@ -91,7 +91,8 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
-  // If each older key blocks it, the previous one decides, and waitForOwnership need not find it.
+  // If every older key blocks the new one, only the previous key matters. Reading it here saves
+  // waitForOwnership a request.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   // The newest key is the new one, as long as `also` comes after this read.
@@ -136,7 +137,7 @@ export async function waitForOwnership(
   }
 }
 
-/** @param blockers as they were at `revision`, the newest first */
+/** @param blockers the blocking keys as they were at `revision`, newest first */
 function untilReleased(
   store: QueueStore,
   { permits, blockedBy }: QueueRules,
@@ -154,7 +155,7 @@ function untilReleased(
   });
 }
 
-/** Not with `keysOnly`: the response would not contain the leases. */
+/** Does not use `keysOnly`, because the response would then not contain the leases. */
 function readKeys(
   { blockedBy }: QueueRules,
   options: Pick<GetRequestOptions, 'sortOrder' | 'limit' | 'maxCreateRevision' | 'serializable'>,

@@ -34,13 +34,14 @@ import { supervise } from './work.js';
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
  * and Go's `concurrency` package, and read-write locks the same as Go's recipe, so that different
- * clients can share them. Unlike those, they wait only for keys of the same lock.
+ * clients can share them. Unlike those clients, these locks wait only for keys that belong to the
+ * same lock.
  */
 
 /** The options of {@link Coordinator.tryLock}. `signal` has no effect on a lock that is owned. */
 export interface TryLockOptions extends Call {
   /**
-   * How long the lock remains after its owner has crashed, in milliseconds. The server has a
+   * How long the lock remains after its owner has crashed, in milliseconds. The server enforces a
    * minimum. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
@@ -52,8 +53,8 @@ export interface TryLockOptions extends Call {
  */
 export interface LockOptions extends TryLockOptions {
   /**
-   * How long to wait until `COORDINATION_LOCK_TIMEOUT`, in milliseconds. 0: one attempt. Default:
-   * no limit.
+   * How long to wait before failing with `COORDINATION_LOCK_TIMEOUT`, in milliseconds. With 0, the
+   * call tries once. Default: no limit.
    */
   readonly waitMs?: number | undefined;
 }
@@ -64,14 +65,14 @@ const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
 /** Go's read-write lock names its keys by the time in nanoseconds. */
 const GO_TIME = /^\d{19}$/;
 
-/** What a client asks for. */
+/** Describes the lock that a client wants to acquire. */
 export interface Wanted {
   readonly kind: LockMessage['kind'];
   readonly name: string;
   /** The key of the client is `<queue>/<lease id>`. Default: `name`. */
   readonly queue?: string;
   readonly value: Bytes;
-  /** The client waits for the older ones of these keys ... */
+  /** The client waits for older keys among these ... */
   readonly blockers: OwnKeys;
   /** ... until fewer than this number remain. */
   readonly permits: number;
@@ -89,8 +90,8 @@ export class Lock implements AsyncDisposable {
   /** The key that stands for this owner, in the namespace in which the lock was acquired. */
   readonly key: string;
   /**
-   * The fencing token: greater than that of every earlier owner. Resources must reject writes with
-   * a smaller token.
+   * The fencing token. It is greater than the token of every earlier owner. Resources must reject
+   * writes with a smaller token.
    */
   readonly token: number;
   /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
@@ -98,8 +99,9 @@ export class Lock implements AsyncDisposable {
   readonly #stop = new AbortController();
 
   /**
-   * @param position its key, and a revision at which it was read after the lease was granted
-   * @param askedAt when the client began to wait for it
+   * @param position the owner's key, and a revision at which the key was read after the lease was
+   *   granted
+   * @param askedAt when the client began to wait for the lock
    * @internal
    */
   constructor(
@@ -142,14 +144,14 @@ export class Lock implements AsyncDisposable {
     return this.#stop.signal;
   }
 
-  /** See {@link Lease.throwIfLost}. Does not throw while closing waits for the release. */
+  /** See {@link Lease.throwIfLost}. Does not throw during the grace period of `close()`. */
   throwIfLost(): void {
     this.lease.throwIfLost();
   }
 
   /**
-   * Hands the lock on. Takes at most two seconds and never rejects: otherwise the lock is free
-   * after its TTL. Can be called twice.
+   * Releases the lock. Takes at most two seconds and never rejects. If the release fails, the lock
+   * becomes free after its TTL. Can be called twice.
    */
   release(): Promise<void> {
     return this.lease.close();
@@ -292,7 +294,7 @@ function readersAndWritersOf(name: string): OwnKeys {
 }
 
 function isReaderOrWriter(id: string, { lease, value }: KeyValue): boolean {
-  // Those of plain locks and of elections have other values.
+  // The keys of plain locks and elections have other values.
   if (value.length > 0 && value.toString() !== OF_READ_WRITE_LOCK) return false;
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
@@ -314,7 +316,7 @@ export async function lockHolder(
   return owner && readHolder(context, operation, queue, owner);
 }
 
-/** Like `acquire`, but a timeout names the holder. */
+/** Like `acquire`, but a timeout error names the holder. */
 async function acquireOrExplain(
   context: Context,
   wanted: Wanted,
@@ -347,7 +349,7 @@ export async function acquire(
   const askedAt = context.clock.now();
   const until = askedAt + waitMs;
   for (;;) {
-    // `waitMs` includes times without a quorum.
+    // `waitMs` also covers time without a quorum, so requests may take that long.
     const call = { signal, timeoutMs: Math.max(timeoutMs, until - context.clock.now()) };
     const lease = await run(context, call, (operation) =>
       Lease.grant(context, ttlMs, operation, context.prefix + wanted.name),
@@ -363,9 +365,10 @@ export async function acquire(
       return new Lock(context, wanted, lease, { ...position, revision }, askedAt);
     } catch (thrown) {
       const leaving = lease.close();
-      // The next attempt must not find this key.
+      // Wait for the revocation, because the caller's next attempt must not find this key.
       if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
-      // The caller's signal can have the same reason: the loss of another lease.
+      // Check for cancellation separately, because the caller's signal can also fire with
+      // COORDINATION_LEASE_LOST, for another lease.
       const isCancelled = signal?.aborted === true || context.signal.aborted;
       const isLost = hasCode(thrown, 'COORDINATION_LEASE_LOST') || isLeaseNotFound(thrown);
       if (isCancelled || !isLost) throw thrown;
@@ -406,8 +409,8 @@ async function waitInQueue(
     run(context, { signal, timeoutMs: Infinity }, untilOwner, lease.signal, late),
   );
   if (revision === null) throw leaseLost(`key ${position.key.toString()} was deleted`);
-  // The label has the time at which the wait began. The owner neither waits for the new one nor
-  // depends on it.
+  // Update the label, which still has the time at which the wait began. The owner does not wait for
+  // this write, and does not depend on it.
   const relabel = {
     compare: [isCreatedAt(position.key, position.createRevision)],
     success: putLabel(context, queue, lease.leaseId),
@@ -420,7 +423,7 @@ function rulesOf({ name, queue = name, blockers, permits }: Wanted): QueueRules 
   return { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
 }
 
-/** The requests of the queue, as parts of `operation`. */
+/** Returns a store that sends the queue's requests as part of `operation`. */
 function queueStore(context: Context, operation: Operation, wanted: Wanted): QueueStore {
   const { client } = context;
   const { blockers, permits } = wanted;
@@ -434,7 +437,7 @@ function queueStore(context: Context, operation: Operation, wanted: Wanted): Que
       }
       // With several permits, the release of any older key can make room.
       if (permits === 1 && found.every(isBlocker)) return found;
-      // Older keys only disappear, so a later revision is as good as that of `found`.
+      // Older keys can only disappear, so it is safe to read at a later revision than `found`.
       const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);
       return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
     },

@@ -18,11 +18,11 @@ import {
 } from './watch.js';
 import { callBack } from './work.js';
 
-/** The time between two progress requests of `waitFor`. It doubles up to the second value. */
+/** The interval between the progress requests of `waitFor`. It doubles up to the maximum below. */
 const FIRST_PROGRESS_INTERVAL_MS = 1;
 const MAX_PROGRESS_INTERVAL_MS = 100;
 const DEFAULT_STALE_AFTER_MS = 10_000;
-/** A mirror compares itself with the cluster this often within `staleAfterMs`. */
+/** How many times a mirror checks its freshness within `staleAfterMs`. */
 const CHECKS_PER_PERIOD = 4;
 
 /** The options of {@link Coordinator.mirror}. `signal` and `timeoutMs` concern only its start. */
@@ -33,8 +33,9 @@ export interface MirrorOptions extends Call {
    */
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
   /**
-   * The map is stale when it may lack a write that is older than this, in milliseconds. It checks
-   * this with four small reads in that time. `Infinity` turns the checks off. Default: 10,000.
+   * The map is stale when it may be missing a write that is older than this, in milliseconds. The
+   * map checks this with four small reads per period. `Infinity` turns the checks off. Default:
+   * 10,000.
    */
   readonly staleAfterMs?: number | undefined;
   /**
@@ -71,7 +72,7 @@ export async function mirror<T>(
   }
 }
 
-/** The keys that the codec accepts, and the errors of the others. */
+/** The entries that the codec accepts, and the errors for the keys that it rejects. */
 interface Content<T> {
   readonly entries: Map<string, Entry<T>>;
   readonly unreadable: Map<string, CoordinationError>;
@@ -126,9 +127,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago: it is cut
-   * off from the majority, or lags behind. It keeps its content, and catches up by itself. Also
-   * true after {@link LiveMap.signal} has fired.
+   * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago, because it
+   * is cut off from the majority or lags behind. It keeps its content, and catches up by itself.
+   * Also true after {@link LiveMap.signal} has fired.
    */
   get isStale(): boolean {
     return this.#over.signal.aborted || this.#freshMs <= 0;
@@ -225,8 +226,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         if (operation.leftMs <= 0) {
           throw timedOut(`the mirror has not reached revision ${revision} within ${timeoutMs} ms`);
         }
-        // If no key changes, only a progress notification reports the new revision. It also wakes
-        // this loop, so a request in each round would keep client and member busy.
+        // If no key changes, only a progress notification reports the new revision. The
+        // notification also wakes this loop, so a request in every iteration would keep the client
+        // and the member busy.
         if (clock.now() >= nextRequestAt) {
           this.#watcher?.requestProgress();
           nextRequestAt = clock.now() + intervalMs;
@@ -273,7 +275,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     }
   }
 
-  /** A watch that hears nothing cannot tell silence from a lost connection, so this asks. */
+  /** Checks freshness periodically, because a silent watch looks the same as a lost connection. */
   async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
     const { clock } = this.#context;
     const { signal } = this.#over;
@@ -360,7 +362,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       if (!(read instanceof CoordinationError)) this.#content.unreadable.delete(read.key);
       if (event !== null) events.push(event);
     }
-    // The header of an unsynced watch is ahead of its events.
+    // The header revision of an unsynced watch is ahead of its events, so prefer the last event's.
     this.#revision = Math.max(this.#revision, raw.at(-1)?.kv.modRevision ?? revision);
     this.#notify(events);
   }

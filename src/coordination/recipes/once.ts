@@ -36,38 +36,42 @@ import { type Claim, createClaim, supervise } from './work.js';
  *   absent ── a client claims it ──▶ `running` ── work returns ──▶ `done` ── keepMs ──▶ absent
  *                                        └── work throws, or the lease expires ──▶ absent
  *
- * `running` has the lease of the client that runs the work, `done` a lease that it shares with
- * other records of the same coordinator. Each new record renews that lease, until its time for
- * sharing is over.
+ * `running` is attached to the lease of the client that runs the work. `done`, called the record,
+ * is attached to a lease that it shares with other records of the same coordinator. Each new record
+ * renews that lease, until the lease's sharing period ends.
  */
 
 const RUNNING = 'running';
-/** Outlasts a key that is named after a date, in all time zones. */
+/** Long enough that a key named after a date outlives that date in all time zones. */
 const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
-/** The longest TTL of etcd. */
+/** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
-/** Records share a lease if their times, and their `keepMs`, differ by less than this fraction. */
+/**
+ * Records share a lease if their creation times and their `keepMs` differ by less than this
+ * fraction of `keepMs`.
+ */
 const SHARING_FRACTION = 0.05;
-/** The end of a lease deletes all its keys at once, which delays other requests. */
+/** Limited because an expiring lease deletes all its keys at once, which delays other requests. */
 const MAX_RECORDS_PER_LEASE = 5_000;
-/** The pause after the cluster has refused a record or its lease. */
+/** The delay before a retry after the cluster has refused a record or its lease. */
 const REFUSED_PAUSE_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
 export interface OnceOptions extends Call {
   /**
-   * How long the cluster remembers that the work is done, in milliseconds. A later call runs it
-   * again. The record can stay a tenth longer, because records share leases. Default: 48 hours.
+   * How long the cluster remembers that the work is done, in milliseconds. A call after that time
+   * runs the work again. The record can stay up to 10% longer, because records share leases.
+   * Default: 48 hours.
    */
   readonly keepMs?: number | undefined;
   /**
-   * How long the others wait after the client that runs the work has died, in milliseconds. The
+   * How long other clients wait after the client that runs the work has died, in milliseconds. The
    * work itself can take any time. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
   /**
-   * How long to wait for another client that runs the work, in milliseconds, until
-   * `COORDINATION_TIMEOUT`. Default: no limit.
+   * How long to wait for another client that runs the work before failing with
+   * `COORDINATION_TIMEOUT`, in milliseconds. Default: no limit.
    */
   readonly waitMs?: number | undefined;
 }
@@ -116,7 +120,8 @@ export async function once<R>(
     const { signal } = lock.lease;
     const wasLost = signal.aborted;
     const reason: unknown = signal.reason;
-    // Also after a loss. Otherwise work that blocks the event loop would run on every client.
+    // Record success even if the claim was lost. Otherwise work that blocks the event loop would
+    // run on every client.
     const wasClaimed = await recordAsDone(context, claimed, options);
     if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);
     return { ran: true, value };
@@ -143,7 +148,7 @@ interface Claimed {
   recordLease: RecordLease;
 }
 
-/** Waits for the claim of this client. Null: the work is done. */
+/** Waits until this client has claimed the work. Returns null if the work is already done. */
 async function claimUnlessDone(
   context: Context,
   key: string,
@@ -180,7 +185,7 @@ function isDone({ key, value }: KeyValue): boolean {
   );
 }
 
-/** Null: another client was faster, or the lease was lost meanwhile. */
+/** Returns the claim, or null if another client was faster or the lease was lost meanwhile. */
 async function tryToClaim(
   context: Context,
   operation: Operation,
@@ -198,7 +203,7 @@ async function tryToClaim(
     };
     const { header, responses } = await withLabel(putLabel(context, key, lease.leaseId), send);
     operation.signal.throwIfAborted();
-    // The lease identifies the claim, also if the request was repeated after a lost response.
+    // The lease identifies the claim, even if the request was retried after a lost response.
     const [kv] = kvsOf(responses.at(-1));
     if (kv?.lease === lease.leaseId && !lease.signal.aborted) {
       const position = { ...kv, revision: header.revision };
@@ -214,7 +219,10 @@ async function tryToClaim(
   return null;
 }
 
-/** The client chooses the ID, so that concurrent calls share a lease that is not granted yet. */
+/**
+ * Picks the lease for a record. The client chooses the lease ID, so that concurrent calls can share
+ * a lease that is not granted yet.
+ */
 function chooseRecordLease(context: Context, keepMs: number): RecordLease {
   const { clock, closing, random, recordLeases } = context;
   const ttlSeconds = secondsOf(keepMs);
@@ -263,8 +271,8 @@ async function renewOrGrant(
 }
 
 /**
- * Makes sure that long work has a lease for its record. It moves on to the current shared lease,
- * because renewing the first one would also keep the records of other work.
+ * Keeps a lease available for the record while long-running work runs. It switches to the current
+ * shared lease, because renewing the original one would also extend the records of other work.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
@@ -286,8 +294,8 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
 }
 
 /**
- * Replaces the claim with the record. Waits for a cluster that is unavailable or full, like the
- * other clients: giving up would make one of them repeat the work.
+ * Replaces the claim with the record. If the cluster is unavailable or full, it keeps trying,
+ * because giving up would make a waiting client repeat the work.
  *
  * @returns whether the claim has lasted until then, so that no other client has begun the work
  */

@@ -9,28 +9,32 @@ import { oldestIn, prefixRange } from '../values.js';
 /*
  * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. Data and the
  * keys of longer names can be there too. A recipe recognises its own keys by their form, and
- * ignores the others. Jobs and assignments share no keys with other clients, so theirs are in a
- * reserved place.
+ * ignores the others. Jobs and assignments share no keys with other clients, so their keys are
+ * below a reserved prefix.
  */
 
 const RESERVED = '/@raftkv/';
 
 /** The value of a key of `once` whose work is done. */
 export const DONE = 'done';
-/** The form of all lease IDs that raftkv chooses, and of almost all of etcd and of 0.2.0. */
+/** Matches all lease IDs that raftkv chooses, and almost all that etcd and raftkv 0.2.0 choose. */
 const CHOSEN_LEASE_ID = /^[1-9a-f][0-9a-f]{13,15}$/;
-/** The name of a lease, as Go's %x writes it. */
+/** Matches any lease ID, formatted as by Go's %x. */
 const ANY_LEASE_ID = /^-?[1-9a-f][0-9a-f]{0,15}$/;
 const CONCURRENT_READS = 32;
 
 /**
  * The read-write lock `x` has keys of the same form as the locks `x/read` and `x/write`. These
- * values tell them apart. A key without them, as of Go and of 0.2.0, counts for both.
+ * values tell them apart. A key with neither value, as Go's recipe and raftkv 0.2.0 write it,
+ * counts for both.
  */
 export const OF_READ_WRITE_LOCK = '@raftkv/read-write-lock';
 export const OF_PLAIN_LOCK = '@raftkv/lock';
 
-/** The slash can also be the end of the namespace. */
+/**
+ * Whether the last segment of the name is `read` or `write`. The name needs no slash of its own,
+ * because the namespace may end with one.
+ */
 export function endsLikeMode(name: string): boolean {
   return /(^|\/)(read|write)$/.test(name);
 }
@@ -40,7 +44,9 @@ export function reservedPrefix(name: string, kind: 'job/' | 'assign/'): string {
   return name + RESERVED + kind;
 }
 
-/** Makes sure that the keys of one job or assignment are never among those of another. */
+/**
+ * Throws if the name is reserved, so that one job's or assignment's keys never mix with another's.
+ */
 export function requireUnreserved({ prefix }: Context, name: string): void {
   if (!`${prefix}${name}/`.includes(RESERVED)) return;
   throw badArgument(`${RESERVED} is reserved, but is part of ${prefix}${name}/: use another name`);
@@ -51,7 +57,7 @@ export interface OwnKeys {
   readonly prefix: Bytes;
   /** @param suffix the key without the prefix */
   readonly matches: (suffix: string, kv: KeyValue) => boolean;
-  /** They include those of leaders that have changed their lease. */
+  /** Whether the keys can include election leaders, which may have changed their lease. */
   readonly hasLeaders?: boolean;
 }
 
@@ -59,7 +65,7 @@ function suffixOf({ prefix }: OwnKeys, { key }: KeyValue): string {
   return key.toString('latin1', toBuffer(prefix).length);
 }
 
-/** Whether its form shows that it is an own key. A key that was just created needs no more. */
+/** Whether the key's form shows that it is the recipe's. This is enough for a newly created key. */
 export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
   return keys.matches(suffixOf(keys, kv), kv);
 }
@@ -69,7 +75,7 @@ export function namesLease(suffix: string, lease: bigint): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
 }
 
-/** The own keys among `kvs`, the oldest first. Reads the history of those that leave a doubt. */
+/** Returns the recipe's keys among `kvs`, oldest first. Reads the history of ambiguous keys. */
 export async function ownAmong(
   client: Client,
   keys: OwnKeys,
@@ -88,15 +94,18 @@ export async function ownAmong(
 }
 
 /**
- * A leader can proclaim with another lease than that of its campaign. Go's `ResumeElection` with a
- * new session does this, and `Proclaim` without a lease.
+ * A leader can proclaim with a different lease than it campaigned with. This happens with Go's
+ * `ResumeElection` on a new session, and with `Proclaim` without a lease.
  */
 function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
   if (keys.hasLeaders !== true || kv.version === 1 || kv.lease === 0n) return false;
   return !isOwn(keys, kv) && ANY_LEASE_ID.test(suffixOf(keys, kv)) && kv.value.toString() !== DONE;
 }
 
-/** After a compaction, only the length of the name tells a leader from data such as `user/1`. */
+/**
+ * Whether the key belonged to the recipe when it was created. If that revision was compacted, only
+ * the length of the name distinguishes a leader from data such as `user/1`.
+ */
 async function wasCreatedAsOwn(client: Client, keys: OwnKeys, kv: KeyValue, call?: CallOptions) {
   try {
     const { kvs } = await client.get(kv.key, { revision: kv.createRevision }, call);
@@ -107,7 +116,7 @@ async function wasCreatedAsOwn(client: Client, keys: OwnKeys, kv: KeyValue, call
   }
 }
 
-/** The keys of those who own or wait for a lock, or who take part in an election. */
+/** The keys of the clients that own or wait for a lock, or that campaign in an election. */
 export function candidatesOf(name: string): OwnKeys {
   const isOfOther = ({ value }: KeyValue) =>
     endsLikeMode(name) && value.toString() === OF_READ_WRITE_LOCK;
@@ -119,8 +128,8 @@ export function candidatesOf(name: string): OwnKeys {
 }
 
 /**
- * Reads up to `limit` of the oldest own keys, and at least one if there is any. Takes one request,
- * unless other keys are older.
+ * Reads up to `limit` of the recipe's oldest keys, and at least one if there is any. This takes one
+ * request, unless unrelated keys with the prefix are older.
  */
 export async function readOldest(
   client: Client,

@@ -17,7 +17,7 @@ import { WAIT, type WaitOptions, waitUntil } from './watch.js';
  */
 const READ_ITEMS = 16;
 
-/** The key of a lock can have the same form, but it has a lease. */
+/** An item has no lease. This distinguishes it from a lock's key, which can have the same form. */
 function isItem(suffix: string, { lease }: KeyValue): boolean {
   return lease === 0n && /^[0-9a-f]{16}$/.test(suffix);
 }
@@ -43,8 +43,8 @@ export class Queue<out T, in Input = T> {
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
     const key = `${this.name}/${formatPaddedId(id)}`;
     const value = encodeValue(key, item, this.codec);
-    // Not repeated if the outcome is unknown: the item could have been taken already, and would be
-    // delivered twice.
+    // Do not retry if the outcome is unknown, because the item may already have been taken and
+    // would be delivered twice.
     await run(untilClosed(this.context), call, ({ request }) =>
       client.put(key, value, {}, request),
     );

@@ -11,13 +11,13 @@ import type { Call, Key } from '../types.js';
 import { encodeValue, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
-/** The pause of an update while the key is registered again. */
+/** The delay before `update` retries while the key is being registered again. */
 const RETRY_PAUSE_MS = 100;
 
 /** The options of {@link Coordinator.register}. */
 export interface RegisterOptions extends Call {
   /**
-   * How long the key remains after this process has crashed, in milliseconds. The server has a
+   * How long the key remains after this process has crashed, in milliseconds. The server enforces a
    * minimum. Default: 10,000.
    */
   readonly ttlMs?: number | undefined;
@@ -39,7 +39,7 @@ export async function register<T>(
   return run(context, options, async (operation) => {
     const lease = await Lease.grant(context, ttlMs, operation, context.prefix + keyText(key));
     try {
-      // No comparison: the latest registration wins.
+      // The put is unconditional, because the latest registration wins.
       const { header } = await context.client.put(
         key,
         bytes,
@@ -78,7 +78,10 @@ export class Registration<in T = string> implements AsyncDisposable {
    * a while.
    */
   readonly #ownLeases: Set<bigint>;
-  /** The revision of the latest own write. A restore gives older ones other lease IDs. */
+  /**
+   * The revision of this registration's latest write. Writes up to it never count as conflicts,
+   * because a restore changes their lease IDs.
+   */
   #revision: number;
 
   /** @internal */
@@ -100,8 +103,8 @@ export class Registration<in T = string> implements AsyncDisposable {
   }
 
   /**
-   * Fires when closed, and with COORDINATION_CONFLICT when another client has put the key. Not
-   * after a lost lease.
+   * Fires when the registration is closed, and with COORDINATION_CONFLICT when another client has
+   * put the key. It does not fire when the lease is lost.
    */
   get signal(): AbortSignal {
     return this.#over.signal;
@@ -210,7 +213,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     }
   }
 
-  /** Resolves when the key has changed without our doing, or when its lease is lost. */
+  /** Resolves when the key is deleted, another client writes it, or its lease is lost. */
   async #untilChanged({ signal }: Operation, startRevision: number): Promise<void> {
     const lease = this.#lease;
     const isChanged = ({ type, kv }: KeyValueEvent) =>

@@ -7,9 +7,10 @@ import { groupBy } from '../../lib/group-by.js';
  *
  * Replicas can have different lists, for example during a deploy. Items that the same replicas list
  * form a group, and each group is divided evenly among these replicas. The replicas have a fixed
- * order, and the first ones get the remainder. So no share grows when a replica comes, and none
- * shrinks when one goes: only the items that the new replica gets or the old one had move. The
- * order differs between assignments, so that their remainders go to different replicas.
+ * order, and the first ones get the remainder. So no share grows when a replica joins, and none
+ * shrinks when a replica leaves. The only items that move are the ones that the new replica gets or
+ * the old one had. The order differs between assignments, so that their remainders go to different
+ * replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -30,13 +31,13 @@ export interface Replica {
 
 /** What a replica does with the items that it lists. */
 export interface Share {
-  /** The items that it owns and keeps. It releases all its others. */
+  /** The items that the replica owns and keeps. It releases all other items that it owns. */
   readonly keep: readonly string[];
   /** The items without an owner that it takes. */
   readonly take: readonly string[];
 }
 
-/** Without duplicates, and in the same order on every replica. */
+/** Converts names to items, without duplicates and in the same order on every replica. */
 export function toItems(names: readonly string[]): Item[] {
   return [...new Set(names)].sort().map((name) => ({ name, checksum: crc32(Buffer.from(name)) }));
 }
@@ -66,7 +67,8 @@ export function shareOf(
   replicas: readonly Replica[],
   ownerOf: (item: string) => string | undefined,
 ): Share {
-  // etcd numbers its leases in sequence.
+  // Order by a hash of the lease ID, because etcd assigns IDs in sequence and the order should
+  // differ between assignments.
   const rank = ({ lease }: Replica) => crc32(Buffer.from(lease));
   const ordered = [...replicas].sort((a, b) => rank(a) - rank(b));
   const listing = ({ checksum }: Item) => ordered.filter((one) => one.checksums.has(checksum));
@@ -81,7 +83,7 @@ export function shareOf(
   return { keep: shares.flatMap(({ keep }) => keep), take: shares.flatMap(({ take }) => take) };
 }
 
-/** Deals the free items out in order, so that replicas do not compete for them. */
+/** Distributes the free items in order, so that replicas do not compete for them. */
 function shareOfGroup(
   self: string,
   leases: readonly string[],

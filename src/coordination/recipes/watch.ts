@@ -9,7 +9,7 @@ import { timedOut } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type KeySelector, prefixRange, toEntry } from '../values.js';
 
-/** One key, where a prefix is the default. */
+/** Selects one key in calls that take a prefix by default. */
 export interface SingleKey {
   /** The key. */
   readonly key: Key;
@@ -176,7 +176,7 @@ export async function* changes(
   }
 }
 
-/** The first revision that is left. Null: the error has another reason. */
+/** Returns the oldest revision that remains, or null if the error is not about a compaction. */
 function compactRevisionOf(thrown: unknown): number | null {
   return thrown instanceof ClientError && thrown.reason === 'COMPACTED'
     ? thrown.compactRevision
@@ -184,8 +184,9 @@ function compactRevisionOf(thrown: unknown): number | null {
 }
 
 /**
- * Waits for an event that `isWanted`. Returns false if the start revision was compacted: the caller
- * must read the keys again. Rejects like the operation, and with CLIENT_REJECTED.
+ * Waits for an event that `isWanted` accepts. Returns false if the start revision was compacted, in
+ * which case the caller must read the keys again. Rejects with the operation's abort reason or with
+ * CLIENT_REJECTED.
  */
 export async function untilEvent(
   { client }: Context,
@@ -208,8 +209,8 @@ export async function untilEvent(
 /** The options of a call that waits for other clients. */
 export interface WaitOptions extends Call {
   /**
-   * How long to wait until `COORDINATION_TIMEOUT`, in milliseconds. 0: one attempt. Default: no
-   * limit.
+   * How long to wait before failing with `COORDINATION_TIMEOUT`, in milliseconds. With 0, the call
+   * tries once. Default: no limit.
    */
   readonly waitMs?: number | undefined;
 }
@@ -220,8 +221,8 @@ export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
 export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };
 
 /**
- * Calls `read` until it finds something, and waits for an event in `range` in between, for at most
- * `waitMs`. This includes times without a quorum. Each `read` has at least `timeoutMs`.
+ * Calls `read` until it finds something, and waits for an event in `range` between calls. It waits
+ * at most `waitMs`, including time without a quorum. Each `read` may take at least `timeoutMs`.
  */
 export async function waitUntil<T>(
   context: Context,

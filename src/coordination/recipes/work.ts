@@ -6,20 +6,20 @@ import { CoordinationError } from '../errors.js';
 import { DEFAULT_TTL_MS, Lease } from '../lease.js';
 import type { Operations } from './holder.js';
 
-/* What the recipes share that call functions of the application. */
+/* Code shared by the recipes that call the application's functions. */
 
 const MAX_RETRY_PAUSE_MS = 60_000;
 const BACKOFF = { firstMs: 1_000, maxMs: MAX_RETRY_PAUSE_MS };
-/** Half of the operations that a transaction can have by default. Nested ones count too. */
+/** Half of the default limit on operations per transaction, because nested operations count too. */
 const WRITES_PER_TXN = 64;
-/** How long work has to stop after its signal has fired. */
+/** How long work may take to stop after its signal has fired. */
 const SLOW_STOP_MS = 10_000;
 
 /** The right to run the work of {@link Coordinator.once}, of a tick, or of an item. */
 export interface Claim {
   /** The key that stands for the claim, in the namespace in which it was made. */
   readonly key: string;
-  /** The fencing token: greater than that of every earlier claim for the same work. */
+  /** The fencing token. It is greater than the token of every earlier claim for the same work. */
   readonly token: number;
   /**
    * Fires when the work must stop: with `COORDINATION_LEASE_LOST` before another client can take
@@ -55,8 +55,8 @@ export function createClaim(key: string, token: number, lease: Lease, signals: W
 }
 
 /**
- * Aborted work throws the reason of the signal, an AbortError as Node's APIs do, or the error of a
- * call that the closing coordinator has ended.
+ * Whether `thrown` was caused by the signal. Aborted work throws the signal's reason, an AbortError
+ * as Node's APIs do, or the error of a call that the closing coordinator has ended.
  */
 export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
   if (!aborted) return false;
@@ -130,13 +130,13 @@ export async function repeatUntilDone(
     } catch (thrown) {
       if (!isAbort(thrown, signal)) onFailure(asError(thrown));
     }
-    // Work that has run well for a long time does not fail repeatedly.
+    // Reset the backoff if the work ran for a long time before it failed.
     if (clock.now() - begunAt > MAX_RETRY_PAUSE_MS) retries = 0;
     if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
   }
 }
 
-/** A replica's part in a job or an assignment. */
+/** A replica's participation in a job or an assignment. */
 interface Participant {
   readonly kind: 'job' | 'assignment';
   readonly name: string;
@@ -214,7 +214,7 @@ export async function writeAll(
   return revision;
 }
 
-/** Calls a listener of the application. Its error is logged, and stops no recipe or process. */
+/** Calls an application's listener. If it throws, the error is only logged. */
 export function callBack({ logger }: Context, subject: object, listener: () => unknown): void {
   const call = async (): Promise<unknown> => await listener();
   call().catch((thrown: unknown) =>

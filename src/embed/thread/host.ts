@@ -30,7 +30,10 @@ import {
 import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
-/** A member that has no leader so many election timeouts after its start explains its files. */
+/**
+ * If a member has no leader this many election timeouts after its start, it warns about its old
+ * files.
+ */
 const FIRST_LEADER_TIMEOUTS = 5;
 
 export interface HostParts extends MemberPlan {
@@ -57,7 +60,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
   if (unlock === null) return;
   try {
     const nodes = new NodeServer(options, config, logger);
-    // Before the start, which can take long: other processes connect and wait.
+    // Listen before the start, which can be slow, so that other processes can connect and wait.
     const stopListening = await listenPrivately(memberSocket(config.dataDir), (socket) =>
       nodes.accept(socket),
     );
@@ -73,7 +76,8 @@ export async function hostMember(parts: HostParts): Promise<void> {
 }
 
 /**
- * The member has a lock of its own, but takes it only after it has tried its ports.
+ * Takes the lock that decides which thread runs the member. The member's own lock cannot serve this
+ * purpose, because the member takes it only after it has tried its ports.
  * @returns null if another thread has the lock and listens, or if `signal` has fired meanwhile
  */
 async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
@@ -84,14 +88,14 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
     try {
       return await lockDirectory(directory);
     } catch (thrown) {
-      // The last member has removed its temporary directory at this moment.
+      // The previous member may have just removed its temporary directory.
       const wasRemoved = !existsSync(directory);
       if (!(thrown instanceof DirectoryLockedError || wasRemoved)) throw thrown;
     }
     const socket = await connectPrivately(memberSocket(dataDir));
     socket?.destroy();
     if (socket !== null) break;
-    // A thread that has the lock listens within moments.
+    // A thread that holds the lock normally starts listening almost at once.
     if (performance.now() > deadline) {
       throw new DirectoryLockedError(dataDir, 'a process that is suspended, or of another user');
     }
@@ -113,7 +117,8 @@ async function runMember(
   const server: Server | void = await startServer(config, logger, {
     signal,
     discover: typeof discover === 'function' ? discover : undefined,
-    // Applications lose all data in normal use, and their fencing tokens must rise all the same.
+    // An embedded cluster can lose all its data in normal use, and fencing tokens must keep
+    // increasing even then.
     firstRevision: () => raisedRevision(0, Date.now(), logger),
     onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
@@ -139,7 +144,7 @@ async function runMember(
     });
     throw failure;
   }
-  // This can take seconds, in which the member still serves the nodes of other processes.
+  // The handover can take seconds. Meanwhile the member still serves other processes' nodes.
   await server.member.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
@@ -157,7 +162,10 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
   );
 }
 
-/** The path of a temporary directory depends on the options, and on what other users have done. */
+/**
+ * Warns if the replica starts without data although old directories exist. This can happen because
+ * the path of a temporary directory depends on the options and on other users' files.
+ */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   if (await hasData(dataDir).catch(() => true)) return;
   const unused = (await unusedDirectories()).filter((path) => path !== dataDir);
@@ -168,7 +176,10 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
   logger.warn({ dataDir, unused, remedy }, 'starting without data, although there are old files');
 }
 
-/** The application has chosen no directory, so its owner may not know that there are old files. */
+/**
+ * Warns if a member with old files finds no leader. The application did not choose the directory,
+ * so its operator may not know that the files exist.
+ */
 async function explainOldFiles(
   server: Server,
   { dataDir, electionTimeoutMs }: ServerConfig,

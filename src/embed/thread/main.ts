@@ -21,7 +21,10 @@ port.on('message', (message: ToThread) => {
 
 let discovery: Promise<readonly string[]> | null = null;
 
-/** Calls the function of the application. Only one request waits for a blocked application. */
+/**
+ * Calls the application's `discover` function. Concurrent calls share one request, so requests do
+ * not pile up while the application is blocked.
+ */
 function discover(): Promise<readonly string[]> {
   return (discovery ??= new Promise((resolve, reject) => {
     const onMessage = (message: ToThread): void => {

@@ -6,7 +6,7 @@ import type { NodeStatus } from '../status.js';
 
 /** Describes a running member for its nodes. */
 export class StateReader {
-  /** Since when there is no leader (clock reading, ms). Null: there is a leader. */
+  /** When the leader was lost (clock reading, ms), or null if there is a leader. */
   #leaderlessSince: number | null = null;
   #isReady = false;
 
@@ -20,7 +20,7 @@ export class StateReader {
     this.#isReady = true;
   }
 
-  /** Call it at each change of the leader too: it records when the last one was lost. */
+  /** Also call this on every leader change, because it records when the leader was lost. */
   read(): MemberState {
     const status = this.#status();
     this.#leaderlessSince =

@@ -37,7 +37,7 @@ export class NodeServer {
   #services: LocalServices | null = null;
   #budget = new MemoryBudget();
   #state: MemberState | null = null;
-  /** Nodes that connect from now on wait for the next member. */
+  /** Once set, nodes that connect wait for the next member. */
   #isStopping = false;
 
   constructor(
@@ -90,7 +90,7 @@ export class NodeServer {
     });
   }
 
-  /** Listeners of the event find the change in `status()`. */
+  /** Publishes the state first, so that event listeners already see the change in `status()`. */
   onMembershipChange({ memberId, ...change }: MembershipChange): void {
     if (this.#state === null) return;
     this.#publish();
@@ -99,7 +99,7 @@ export class NodeServer {
   }
 
   /**
-   * Waits for the nodes that are closing too.
+   * First waits for any nodes that are also closing.
    * @returns whether a node remains, which will start the member again
    */
   async hasSuccessor(): Promise<boolean> {
@@ -112,7 +112,7 @@ export class NodeServer {
     return [...this.#sessions].some((session) => session.canTakeOver);
   }
 
-  /** Prepares the nodes for the end of the member, so that no write has an unknown outcome. */
+  /** Drains the nodes before the member stops, so that no write has an unknown outcome. */
   async drain(): Promise<void> {
     this.#isStopping = true;
     for (const session of this.#sessions) session.notify({ kind: 'stopping' });
@@ -120,7 +120,7 @@ export class NodeServer {
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
   }
 
-  /** The nodes fail too, and do not start the member again. */
+  /** Reports the failure to the nodes. They fail too, and do not restart the member. */
   fail(error: Error): void {
     this.#isStopping = true;
     for (const session of this.#sessions) {
@@ -187,7 +187,7 @@ export class NodeServer {
   }
 }
 
-/** @param target an id or a name. Empty: the member with the most complete log */
+/** @param target an id or a name. If empty, selects the member with the most complete log */
 async function transferLeadership(member: Member, target: string): Promise<void> {
   if (target === '') return member.transferLeadership();
   const record = member

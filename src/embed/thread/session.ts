@@ -38,10 +38,10 @@ export interface SessionParts {
   readonly clock: Clock;
   /** Nodes send no calls before they have received a state. */
   services(): LocalServices;
-  /** That of the member which serves now. */
+  /** The memory budget of the current member. */
   budget(): MemoryBudget;
   whyNoLeader?(): string | undefined;
-  /** `phase` has changed. */
+  /** Called when `phase` has changed. */
   onPhase?(): void;
 }
 
@@ -49,8 +49,8 @@ export interface SessionParts {
  * The member's end of the connection of one node. It passes calls to the same handlers as a network
  * connection, and is charged to the same budget.
  *
- * What waits for a node that does not read is limited, and not charged: streams and reads pause,
- * only the latest state is kept, and such a node starts no calls.
+ * Output that is queued for a node that is not reading is not charged, because it is bounded.
+ * Streams and reads pause, only the latest state is kept, and such a node starts no calls.
  */
 export class Session {
   /** `closing` and `drained` are what the node has last reported. */
@@ -111,7 +111,7 @@ export class Session {
     return this.#frames.untilRead();
   }
 
-  /** A new one after an eviction, and for a new member. */
+  /** The connection as the budget sees it. It is replaced after an eviction or for a new member. */
   get #connection(): ChargedConnection {
     const budget = this.#parts.budget();
     if (this.#charged?.memory.budget === budget && !this.#charged.memory.isClosed) {
@@ -125,7 +125,10 @@ export class Session {
     return (this.#charged = { memory, hasRoom, onAuthenticated() {} });
   }
 
-  /** @param status for the calls that were evicted. Null: the node has gone, and all calls end */
+  /**
+   * @param status the status for evicted calls. If null, the node has disconnected and all calls
+   *   end
+   */
   *#endCalls({ budget }: ConnectionMemory, status: CallStatus | null): Generator<void, void> {
     for (const [id, call] of this.#calls) {
       if (!status || call.budget.isCancelled) this.#end(id, status)?.cancel();
@@ -184,7 +187,8 @@ export class Session {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        // A wait for the budget ends also if the node stops reading: other clients may wait behind.
+        // A wait for the budget must end even if the node stops reading, because other clients may
+        // be queued behind it.
         const needsNode = memory.isSlow(this.#frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);
@@ -209,11 +213,11 @@ export class Session {
     return { code, message: why ? `${message}: ${why}` : message };
   }
 
-  /** Returns the call unless it had already ended. */
+  /** Ends a call and returns it, or returns undefined if it had already ended. */
   #end(id: number, status: CallStatus | null): NodeCall | undefined {
     const call = this.#remove(id);
     if (call === undefined) return undefined;
-    // A status can be an error, whose message JSON would omit.
+    // Copy the fields, because the status can be an Error, whose message JSON would omit.
     const plain = status && { code: status.code, message: status.message };
     this.#frames.send(id, { kind: 'end', status: plain });
     return call;
@@ -231,7 +235,7 @@ export class Session {
   #onDrain(): void {
     this.#sendUnsent();
     this.#parts.budget().wake();
-    // A stream that pauses again moves to the end, so each has its turn.
+    // A stream that pauses again moves to the end of the set, so every stream gets a turn.
     for (const call of this.#paused) {
       if (this.#frames.isFull) return;
       this.#paused.delete(call);

@@ -14,7 +14,7 @@ export class LogSender {
 
   constructor(private readonly send: (line: LogLine) => void) {}
 
-  /** The application has received a line. */
+  /** Called when the application has received a line. */
   onLogged(): void {
     this.#waiting--;
     if (this.#dropped === 0 || this.#waiting > MAX_WAITING_LINES / 2) return;

@@ -17,11 +17,11 @@ export const FIRST_AUTH_REVISION = 1;
 
 /** Called when a command changes users or roles. Must not throw, and must not change the store. */
 export interface AuthListener {
-  /** An entry of the log has created a simple token for the user. */
+  /** Called when a log entry has created a simple token for the user. */
   onToken(user: string, digest: string): void;
-  /** The simple tokens of the user are invalid; null: those of all users. */
+  /** Called when the user's simple tokens are revoked. Null revokes the tokens of all users. */
   onTokensRevoked(user: string | null): void;
-  /** Permissions may have changed. */
+  /** Called when permissions may have changed. */
   onChanged(): void;
 }
 
@@ -133,8 +133,8 @@ export class AuthStore {
   }
 
   /**
-   * Must follow every change. From now on, requests that were authenticated at an earlier auth
-   * revision are rejected.
+   * Must be called after every change. Afterwards, requests that were authenticated at an earlier
+   * auth revision are rejected.
    */
   raiseRevision(): void {
     this.#ranges.clear();
@@ -181,7 +181,7 @@ export class AuthStore {
   }
 }
 
-/** The methods that change nothing. */
+/** The read-only methods of AuthStore. */
 export type AuthView = Pick<
   AuthStore,
   | 'isEnabled'
@@ -199,7 +199,8 @@ export type AuthView = Pick<
 export { AuthSettings, type Permission, Role };
 
 /**
- * authpb.Permission.Type. An entry can contain another number. Such a permission permits nothing.
+ * authpb.Permission.Type. A log entry can contain any other number, in which case the permission
+ * grants no access.
  */
 export const PermissionType = { read: 0, write: 1, readWrite: 2 } as const;
 

@@ -11,13 +11,16 @@ import { type AuthView, ROOT } from './auth-store.js';
 import { CheckedKeys } from './checked-keys.js';
 import { type Credentials, TRUSTED } from './permissions.js';
 
-/** Most leases have few keys. They are checked each time, which needs no memory. */
+/**
+ * A lease with at most this many keys, which is the common case, is checked in full each time. The
+ * result is not cached, to save memory.
+ */
 const FEW_KEYS = 32;
 
 /**
  * Checks what one caller may do while authentication is enabled. Each method throws KvError
- * KV_USER_EMPTY, KV_AUTH_OLD_REVISION or KV_PERMISSION_DENIED if the caller may not, and changes
- * nothing.
+ * KV_USER_EMPTY, KV_AUTH_OLD_REVISION or KV_PERMISSION_DENIED if the request is not allowed. The
+ * methods do not change replicated state.
  */
 export class CallerPermissions {
   constructor(
@@ -33,8 +36,8 @@ export class CallerPermissions {
   }
 
   /**
-   * Requires the role root. Accepts an old auth revision, as in etcd: requests that need root
-   * change the revision themselves.
+   * Requires the role root. As in etcd, an old auth revision is accepted, because requests that
+   * need root change the revision themselves.
    */
   checkRoot(): void {
     if (!this.view.hasRole(this.#userName(), ROOT)) throw permissionDenied();
@@ -49,8 +52,8 @@ export class CallerPermissions {
   }
 
   /**
-   * The end of a lease deletes its keys. So a caller that attaches a key must be allowed to write
-   * all keys of the lease.
+   * When a lease ends, its keys are deleted. A caller that attaches a key to a lease must therefore
+   * be allowed to write all keys of that lease.
    */
   checkPut({ key, lease, prevKv }: PutRequest): void {
     this.checkWrite({ key, rangeEnd: '' });
@@ -99,7 +102,7 @@ export class CallerPermissions {
     if (!checked.every(`${permission} ${user}`, isAllowed)) throw permissionDenied();
   }
 
-  /** @param leases receives the leases of the puts, which remain to be checked */
+  /** @param leases collects the leases that the puts refer to, which the caller must still check */
   #checkKeys({ compare, success, failure }: TxnRequest, leases: SeededSet<bigint>): void {
     for (const condition of compare) this.checkRead(condition);
     for (const { request } of [...success, ...failure]) {
@@ -116,7 +119,7 @@ export class CallerPermissions {
     }
   }
 
-  /** Not called by the constructor: an empty transaction needs no user. */
+  /** This check is not in the constructor, because an empty transaction needs no user. */
   #userName(): string {
     if (this.caller === null) throw userEmpty();
     return this.caller.user;
@@ -133,7 +136,10 @@ export class CallerPermissions {
   }
 }
 
-/** Null while authentication is disabled, and for TRUSTED: then everything is allowed. */
+/**
+ * Returns null if everything is allowed, which is the case while authentication is disabled and for
+ * the caller TRUSTED.
+ */
 export function callerPermissions(
   view: AuthView,
   caller: Credentials | null,

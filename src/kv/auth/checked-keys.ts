@@ -2,9 +2,10 @@ import type { ReadonlyStringSet } from '../../lib/seeded-map.js';
 import type { KeyString } from '../key.js';
 
 /**
- * Remembers how far the keys of one lease were checked for each user. Each renewal and each put
- * with the lease needs this check, which takes 8 ms for 100,000 keys. The result is always that of
- * checking every key, so it is the same on all members.
+ * Caches, for each user, how many keys of one lease have passed the permission check. Each renewal
+ * and each put with the lease needs this check, which takes 8 ms for 100,000 keys.
+ *
+ * The result is always the same as if every key were checked, so all members agree on it.
  */
 export class CheckedKeys {
   /**
@@ -15,7 +16,7 @@ export class CheckedKeys {
   readonly #positions = new Map<string, number>();
 
   /**
-   * @param keys the set of the lease, which goes on changing
+   * @param keys the lease's own key set, which continues to change
    * @param authRevision the results are valid only at this revision
    */
   constructor(
@@ -25,7 +26,9 @@ export class CheckedKeys {
     this.#attached = [...keys];
   }
 
-  /** Then the lease drops this object, to limit its memory. */
+  /**
+   * Whether most recorded keys were detached. If so, the lease drops this object to save memory.
+   */
   get isMostlyDetached(): boolean {
     return this.#attached.length > 2 * this.keys.size;
   }

@@ -34,7 +34,7 @@ import {
 /**
  * Executes a command that changes users and roles. The caller has checked the permissions.
  *
- * @throws KvError when nothing has changed
+ * @throws KvError if the command is rejected, in which case nothing has changed
  */
 export function executeAuth(store: AuthStore, bytes: Buffer): void {
   const { operation, request } = decodeAuthCommand(bytes);
@@ -128,7 +128,7 @@ function deleteUser(store: AuthStore, name: string): void {
 function changePassword(store: AuthStore, request: Buffer): void {
   const { name, hashedPassword } = AuthUserChangePasswordRequest.decode(request);
   const user = requireUser(store, name);
-  // A user without a password does not get one, as in etcd since 3.5.
+  // As in etcd since 3.5, a user that was created without a password cannot be given one.
   store.setUser({ ...user, passwordHash: user.hasPassword ? hashedPassword : '' });
   store.listener?.onTokensRevoked(name);
 }

@@ -2,12 +2,15 @@ import type { Credentials } from '../../rpc/handlers.js';
 
 export type { Credentials };
 
-/** The member itself, and the application that embeds it. May do everything. */
+/**
+ * The credentials of the member itself and of the application that embeds it. They are allowed to
+ * do everything.
+ */
 export const TRUSTED: Credentials = Object.freeze({ user: '', revision: 0 });
 
 /**
- * Removes the revision, for long-running calls: they check the current permissions of the user each
- * time.
+ * Returns the credentials without their auth revision. Long-running calls use this so that each
+ * check applies the user's current permissions.
  */
 export function asOfNow(caller: Credentials): Credentials {
   return caller === TRUSTED ? caller : { user: caller.user, revision: null };

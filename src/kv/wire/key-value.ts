@@ -15,7 +15,7 @@ import {
 import type { KeyString } from '../key.js';
 
 /*
- * The state machine stores each revision of a key as an encoded mvccpb.KeyValue. So a read copies
+ * The state machine stores each revision of a key as an encoded mvccpb.KeyValue, so a read copies
  * the bytes into the response without decoding them. All field numbers are below 16, so each tag
  * needs one byte.
  */
@@ -100,8 +100,8 @@ export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
 }
 
 /**
- * If an encoded KeyValue is a deletion: a view of it with the key alone, as etcd stores it.
- * Otherwise null.
+ * If the encoded KeyValue is a deletion, returns a view that contains only the key, as etcd stores
+ * it. Otherwise returns null.
  */
 export function deletedKeyOf(kv: Buffer): Buffer | null {
   const reader = new WireReader(kv);

@@ -41,7 +41,9 @@ export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: nu
 const MAX_HEADER_BYTES = 44;
 /** Bodies that have MAX_HEADER_BYTES of unused memory before them. */
 const withHeaderRoom = new WeakSet<Uint8Array>();
-/** Up to this size, copying a body behind its header costs less than leaving room for that. */
+/**
+ * Up to this size, copying a body after its header is cheaper than reserving room for the header.
+ */
 const MAX_SMALL_BODY_BYTES = 64 * 1024;
 
 function allocateBody(size: number): Buffer {
@@ -52,7 +54,8 @@ function allocateBody(size: number): Buffer {
 }
 
 /**
- * Joins the parts of a large body. In steps, because new memory takes about a millisecond per MiB.
+ * Joins the parts of a large body. This is done in steps, because writing to newly allocated memory
+ * takes about a millisecond per MiB.
  */
 export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
   const size = parts.reduce((sum, part) => sum + part.length, 0);
@@ -75,8 +78,8 @@ export function* joinInSteps(parts: readonly Uint8Array[]): Steps<Buffer> {
 }
 
 /**
- * A response whose first `headerBytes` the caller must fill, followed by `body`. Does not copy a
- * large body of this file.
+ * Returns a response that consists of `headerBytes` bytes, which the caller must fill, followed by
+ * `body`. A large body that this module allocated is not copied.
  */
 export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
   const size = headerBytes + body.length;
@@ -99,7 +102,10 @@ export function encodePutBody(prevKv: Buffer | null): Buffer {
 /** A large response encodes the keys that it has collected when they reach this size. */
 const ENCODE_AFTER_BYTES = 256 * 1024;
 
-/** Builds a DeleteRangeResponse. Keeps no object for each key: they would fill the heap. */
+/**
+ * Builds a DeleteRangeResponse. It does not keep an object per key, because those objects would
+ * fill the heap.
+ */
 export class DeleteRangeBody {
   readonly #parts: Buffer[] = [];
   #writer: WireWriter | null = null;

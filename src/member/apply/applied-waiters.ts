@@ -13,7 +13,7 @@ interface Waiter {
 /**
  * Reads that wait until the state machine has applied their read index.
  *
- * Invariant: each waiter is resumed exactly once, also one that is added after the member stopped.
+ * Invariant: each waiter is resumed exactly once, even if it is added after the member stopped.
  */
 export class AppliedWaiters {
   #waiting: Waiter[] = [];

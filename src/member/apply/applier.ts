@@ -35,8 +35,8 @@ import { AppliedWaiters } from './applied-waiters.js';
 import { SlowApplies } from './slow-applies.js';
 
 /**
- * Keys that a command visits or changes in one turn of the event loop. A larger one continues in
- * the next turns.
+ * The number of keys that a command visits or changes in one turn of the event loop. A larger
+ * command continues in later turns.
  */
 const APPLY_STEP_KEYS = 5000;
 
@@ -65,7 +65,9 @@ export interface ApplierEvents {
 export class Applier implements StateMachine {
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
-  /** Called after a restore has replaced the data, also if it has arrived in a snapshot. */
+  /**
+   * Called after a restore has replaced the data, even if the restored data arrived in a snapshot.
+   */
   readonly restoreListeners: (() => void)[] = [];
   private readonly scheduler: TurnScheduler;
   private readonly maxUnflushedBytes: number;
@@ -73,11 +75,11 @@ export class Applier implements StateMachine {
   readonly #ignoredCommands: LimitedLog;
   /** Notified after each command that was applied in steps. */
   readonly #stepsEnded = new Condition();
-  /** The last one that was reported. */
+  /** The command version that was reported last. */
   #commandVersion: number;
   /** Reads that wait until a snapshot is installed; null while none is being installed. */
   #waitingReads: ((kv: KvStateMachine) => void)[] | null = null;
-  /** Flushes and installations, one at a time. */
+  /** The end of the queue that runs flushes and snapshot installations one at a time. */
   #lastStep: Promise<unknown> = Promise.resolve();
 
   constructor(
@@ -112,13 +114,13 @@ export class Applier implements StateMachine {
     return this.keySpace.damage !== null;
   }
 
-  /** Calls `run` now, or after the installation of a snapshot that is under way. */
+  /** Calls `run` now or, if a snapshot is being installed, after the installation. */
   read(run: (kv: KvStateMachine) => void): void {
     if (this.#waitingReads) this.#waitingReads.push(run);
     else run(this.kv);
   }
 
-  /** The last step of a restore counts only when the data are replaced. */
+  /** The last entry of a restore counts as applied only after the data have been replaced. */
   get lastApplied(): LogIndex {
     return this.keySpace.damage?.index ?? this.kv.appliedIndex - Number(this.kv.isRestoreDue);
   }
@@ -140,7 +142,8 @@ export class Applier implements StateMachine {
       const version = this.#commandVersion;
       next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
       if (this.kv.isRestoreDue) await this.#restore(entries[next - 1] as LogEntry);
-      // After a crash, an earlier build must find the new version, and refuse to start.
+      // A new command version is flushed at once, so that after a crash an older build finds it and
+      // refuses to start.
       if (this.#mustFlush || this.#commandVersion !== version) await this.flush();
     }
   }
@@ -153,7 +156,7 @@ export class Applier implements StateMachine {
    * Applies entries until the slice is over. Also returns after a large command, so that a flush
    * that waits for its end runs before the next one.
    *
-   * @returns the place of the first entry that is not applied
+   * @returns the position in `entries` of the first entry that is not applied
    */
   *#applyFrom(entries: readonly LogEntry[], first: number): Steps<number> {
     this.slowApplies.begin();
@@ -184,7 +187,8 @@ export class Applier implements StateMachine {
     }
     const command = decodeOrRefuse(payload);
     if (command instanceof KvError) {
-      // Every member ignores it. If they stopped instead, they would stop at each start again.
+      // Every member ignores an invalid command. Stopping instead would make all members stop again
+      // at every restart.
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
       this.#logIgnored(entry.index, command);
@@ -201,7 +205,7 @@ export class Applier implements StateMachine {
    * its steps.
    */
   *#continueOne(entry: LogEntry): Steps<void> {
-    // Reads of the entries before it need not wait.
+    // Reads that depend only on earlier entries need not wait for this command.
     this.#resumeReads();
     let outcome: ApplyOutcome | null = null;
     try {
@@ -247,7 +251,7 @@ export class Applier implements StateMachine {
     return this.#inOrder(() => this.#flush());
   }
 
-  /** Waits for the end of a large command, because a part of its changes must not be written. */
+  /** Waits for the end of a large command, because a partly applied command must not be written. */
   async #flush(): Promise<void> {
     while (this.kv.isApplying) await this.#stepsEnded.wait();
     await this.kv.flush();
@@ -298,7 +302,9 @@ export class Applier implements StateMachine {
     });
   }
 
-  /** Replaces the data by the uploaded backup, and then ends the command that has asked for it. */
+  /**
+   * Replaces the data with the uploaded backup, and then completes the command that requested it.
+   */
   async #restore(entry: LogEntry): Promise<void> {
     const { revision: formerRevision } = this.kv;
     await this.#inOrder(() =>
@@ -331,7 +337,7 @@ export class Applier implements StateMachine {
       this.keySpace.kv = installed;
       this.keySpace.damage = null;
       this.watches.onInstalled(installed);
-      // A skipped entry may have revoked any of them.
+      // An entry that was skipped may have revoked any token.
       installed.auth.listener?.onTokensRevoked(null);
       installed.auth.listener?.onChanged();
     } finally {

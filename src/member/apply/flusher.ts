@@ -10,9 +10,12 @@ const FLUSH_POLL_MS = 100;
  * FLUSH_BYTES.
  */
 export const FLUSH_INTERVAL_MS = 500;
-/** Small, because records that wait for long become garbage that only a full collection frees. */
+/**
+ * Kept small, because records that stay in memory for long become garbage that only a full garbage
+ * collection frees.
+ */
 const FLUSH_BYTES = 512 * 1024;
-/** In small batches, a compaction would rewrite the same chunks more often. */
+/** Larger, because with small batches a compaction would rewrite the same chunks more often. */
 const COMPACTION_FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */

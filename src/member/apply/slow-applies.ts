@@ -41,7 +41,7 @@ export class SlowApplies {
     const now = this.#clock.now();
     const durationMs = now - this.#begunAt;
     this.#begunAt = now;
-    // As in etcd.
+    // As in etcd, a compacted revision does not count as a failure.
     const hasSucceeded = !(outcome instanceof KvError) || outcome.code === 'KV_COMPACTED';
     this.durations.observe(
       metricNameOf(command.kind, command.request),

@@ -9,9 +9,9 @@ export interface Timeline {
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from, or 0 if it was not restored. */
   readonly origin: bigint;
-  /** The member has no ID, no origin and no published incarnation, so it can take any timeline. */
+  /** The member has no ID, no origin and no published incarnation, so it can adopt any timeline. */
   readonly isOpen: boolean;
-  /** The IDs of the timelines that repairs have replaced by this one, its parent first. */
+  /** The IDs of the earlier timelines that repairs have replaced, starting with the parent. */
   readonly ancestors: readonly bigint[];
 }
 
@@ -22,15 +22,15 @@ export interface ClusterIdentity {
   readonly timeline: Timeline | undefined;
 }
 
-/** What the cluster of a peer is to the cluster of this member. */
+/** How a peer's cluster is related to this member's cluster. */
 export type Relation =
   /** It is the same cluster. This member may stop because of what the peer says. */
   | 'same'
   /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
   | 'probablySame'
-  /** A repair has made it from the data of this cluster, or from a copy of them. */
+  /** A repair created the peer's cluster from the data of this cluster, or from a copy of them. */
   | 'successor'
-  /** A repair has made this cluster from it. */
+  /** A repair created this cluster from the peer's cluster. */
   | 'predecessor'
   | 'unrelated';
 
@@ -46,7 +46,8 @@ export function relate(own: ClusterIdentity, peer: ClusterIdentity): Relation {
     const isDifferent = haveIds ? ours.id !== theirs.id : ours.origin !== theirs.origin;
     if (isDifferent) return 'unrelated';
   }
-  // A restored member without an ID cannot be sure: the same backup may have been restored before.
+  // A restored member without an ID cannot be sure, because the same backup may have been restored
+  // before.
   const isNew = ours.id === 0n && ours.origin === 0n;
   return isNew || ours.id === theirs.id ? 'same' : 'probablySame';
 }

@@ -3,9 +3,9 @@ import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
 import type { MemberContext } from '../context.js';
 
 /**
- * Keeps a copy of the list of members outside the key space. A member needs the addresses and
- * incarnations of its peers also when its key space is damaged, or before it has received the data
- * of the cluster.
+ * Keeps a copy of the member list outside the key space. A member needs the addresses and
+ * incarnations of its peers even when its key space is damaged, or before it has received the
+ * cluster's data.
  */
 export class KnownMembers {
   constructor(
@@ -16,7 +16,7 @@ export class KnownMembers {
     private readonly fail: (error: unknown) => void,
   ) {}
 
-  /** The applied members, with this one, or else the last known ones. */
+  /** The applied members, including this one, or the last known members if none are applied. */
   list(): readonly MemberRecord[] {
     const members = this.context.members();
     return members.length > 0 ? members : this.store.knownMembers;

@@ -30,19 +30,20 @@ type Store = Pick<
  * The cluster to which a member belongs, and the incarnation in which it runs. An incarnation is
  * one run of a member on its data directory.
  *
- * A member whose data directory was emptied, or put back from an older copy, has forgotten votes
- * and entries that it has acknowledged. With a copy of a directory that is in use, the same member
- * votes twice. Invariant: such a member takes no part in consensus with a peer that knows a later
- * incarnation of it.
+ * A member whose data directory was emptied, or restored from an older copy, has forgotten votes
+ * and entries that it has acknowledged. If a directory is copied while it is in use, the same
+ * member can vote twice. Invariant: such a member takes no part in consensus with a peer that knows
+ * a later incarnation of it.
  *
  * Therefore each incarnation of a member has a number and a random id, which the member publishes
- * to the cluster (runPublisher). When two members connect, each names its incarnation, and the
- * latest incarnation of the other one that it knows of. A member that learns of a later incarnation
+ * to the cluster (runPublisher). When two members connect, each sends its own incarnation and the
+ * latest incarnation that it knows of the other member. A member that learns of a later incarnation
  * of itself stops. A peer can be wrong, so only the member's own log stops it permanently.
  *
  * The data directory records a number just before it is published. So the next incarnation of this
  * directory has a higher number than the cluster knows, and is accepted. An incarnation that was
- * not published does not count: an old directory does not reach the published number by restarts.
+ * not published does not count, so restarting an old directory repeatedly never brings it up to the
+ * published number.
  */
 export class MemberIdentity implements ClusterIdentity {
   readonly clusterId: bigint;
@@ -65,9 +66,10 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Each member of a cluster without a timeline ID proposes one (runPublisher), and the first that
-   * is committed counts. The ID comes only from an applied entry or a snapshot, because an entry
-   * that is not committed can be replaced. It is then stored beside the log, and never changes.
+   * Each member of a cluster without a timeline ID proposes one (runPublisher), and the first
+   * committed proposal wins. The ID comes only from an applied entry or a snapshot, because an
+   * entry that is not committed can be replaced. It is then stored beside the log, and never
+   * changes.
    */
   get timeline(): Timeline {
     const { store } = this;
@@ -86,14 +88,17 @@ export class MemberIdentity implements ClusterIdentity {
     this.store.saveTimeline(timeline).catch((error: unknown) => this.node.fail(error));
   }
 
-  /** Why this member must not take part in consensus, as far as its own data show. Null: it may. */
+  /**
+   * The reason why this member must not take part in consensus, judging by its own data, or null if
+   * it may take part.
+   */
   get refusal(): MemberError | null {
     const { memberId } = this.context;
     const isLate = isSuperseded(this.incarnation, this.latestIncarnation(memberId));
     return isLate || this.store.incarnations.isRefused ? refusalOf(this.store.incarnations) : null;
   }
 
-  /** Whether this incarnation is in the applied list of members. */
+  /** Whether this incarnation is in the applied member list. */
   get isPublished(): boolean {
     const { memberId, members } = this.context;
     return members().find(({ id }) => id === memberId)?.incarnation?.id === this.incarnation.id;
@@ -123,10 +128,10 @@ export class MemberIdentity implements ClusterIdentity {
   /**
    * The latest incarnation of `peer` that this member knows of.
    *
-   * Entries that are not applied count too: after a crash, those that the key space has not stored
-   * are applied again only when there is a leader, and this check decides who may elect it. They
-   * need not be committed, because the directory of a member records an incarnation before it is
-   * published.
+   * Unapplied entries count too. After a crash, entries that the key space had not stored are
+   * applied again only when there is a leader, and this check decides who may elect that leader.
+   * The entries need not be committed, because the directory of a member records an incarnation
+   * before it is published.
    */
   latestIncarnation(peer: bigint): Incarnation | undefined {
     const { consensus, lastApplied } = this.context;
@@ -172,7 +177,8 @@ export class MemberIdentity implements ClusterIdentity {
       return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
-      // If the peer keeps a leader, its cluster goes on without entries that this member has.
+      // If the peer still has a leader, its cluster is continuing without entries that this member
+      // has.
       if (peer.hasLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }
@@ -180,8 +186,9 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Reports a caller and returns true if it has the data of this cluster, although this member is
-   * up to date and knows of neither its addition nor its removal.
+   * Detects a caller that the cluster has forgotten. Such a caller has this cluster's data, but
+   * this member is up to date and knows of neither its addition nor its removal. Reports the caller
+   * and returns true in that case.
    */
   reportIfForgotten({ fromId: caller, timeline }: Credentials): boolean {
     const { consensus, kv } = this.context;
@@ -195,7 +202,7 @@ export class MemberIdentity implements ClusterIdentity {
     return true;
   }
 
-  /** Called whenever `peer` has refused this member for that reason. This member may stop. */
+  /** Called whenever `peer` has refused this member as forgotten. This member may stop. */
   onForgottenBy(peer: bigint): void {
     this.node.onDivergedCluster(peer);
   }
@@ -212,7 +219,8 @@ export class MemberIdentity implements ClusterIdentity {
     if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (consensus.hasActiveLeader() || !peerHasLeader)) return;
     this.node.halt();
-    // A daemon exits in `leave`. The peer must first get its answer, to log the refusal too.
+    // A daemon exits in `leave`. Wait until the peer has its answer, so that it logs the refusal
+    // too.
     void clock
       .sleep(heartbeatIntervalMs)
       .then(() => this.leave(refusalOf(this.store.incarnations)));
@@ -232,8 +240,8 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * The directory records the refusal: its next incarnation may have a higher number than the other
-   * one.
+   * The refusal is recorded in the data directory, because the directory's next incarnation could
+   * otherwise be accepted with a higher number than the one that superseded it.
    */
   #stop(): void {
     const { consensus, logger } = this.context;

@@ -52,8 +52,9 @@ export async function runPublisher(
 }
 
 /**
- * Publishes again while the cluster has another zone or `--voters` than this member. A cluster
- * below SETTINGS_VERSION ignores both, and `--voters` can change while the member runs.
+ * Publishes again while the cluster's record of this member has a different zone or `--voters`
+ * value than the member itself. A cluster below SETTINGS_VERSION ignores both, and `--voters` can
+ * change while the member runs.
  */
 export async function keepPublished(
   context: MemberContext,

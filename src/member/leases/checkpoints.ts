@@ -6,16 +6,19 @@ import type { MemberContext } from '../context.js';
 
 /** How often the leader looks for leases that need a checkpoint. */
 const SCAN_INTERVAL_MS = 5000;
-/** Leases with a TTL of up to so many intervals get no checkpoints: one minute. */
+/** Leases whose TTL is at most this many scan intervals (one minute) get no checkpoints. */
 const SHORT_TTL_INTERVALS = 12;
-/** A longer lease gets a checkpoint at least once in so many: five minutes, as in etcd. */
+/**
+ * A longer lease gets a checkpoint at least once in this many scan intervals (five minutes, as in
+ * etcd).
+ */
 const MAX_UNRECORDED_INTERVALS = 60;
-/** The most checkpoints in one command, as in etcd. */
+/** The maximum number of checkpoints in one command, as in etcd. */
 const MAX_CHECKPOINTS = 1000;
 
 /**
- * Records the remaining time of long leases in the log, so that they end although leaders change
- * (docs/decisions/0020). Only the Lessor of a leader calls it.
+ * Records the remaining time of long leases in the log, so that they expire even if the leader
+ * keeps changing (docs/decisions/0020). Only the Lessor of a leader calls it.
  *
  * Invariant: when `clear` returns true, the lease has no checkpoint, and gets none that was
  * measured earlier. This relies on two facts: a leader appends its own proposals in their order,
@@ -34,7 +37,7 @@ export class Checkpoints {
   readonly #proposed = new WeakSet<StoredLease>();
   /** Leases whose checkpoint is being cleared. They get no new one meanwhile. */
   readonly #clearing = new Set<StoredLease>();
-  /** Those of them that are proposed at the end of this turn of the event loop. */
+  /** The leases in `#clearing` that will be proposed at the end of this turn of the event loop. */
   #unsent: StoredLease[] = [];
 
   constructor(
@@ -67,8 +70,8 @@ export class Checkpoints {
   }
 
   /**
-   * Whether the lease has no checkpoint, so that a renewal can be confirmed. Otherwise begins to
-   * clear it, and the caller must ask again.
+   * Returns true if the lease has no checkpoint, so that a renewal can be confirmed. Otherwise it
+   * starts to clear the checkpoint, and the caller must call again.
    */
   clear(lease: StoredLease): boolean {
     if (lease.remainingSeconds === 0 && !this.#proposed.has(lease)) return true;

@@ -43,12 +43,12 @@ interface Pending {
  * Handles the lease requests of clients of this member. Grants and revocations go through the log.
  * Renewals and questions about the remaining time go to the Lessor of the leader.
  *
- * Invariant: each request in `#pending` is in `#unsent` or in one batch that is under way, and ends
- * exactly once: with the response of the leader, at its deadline, or when the member stops.
+ * Invariant: each request in `#pending` is in `#unsent` or in one batch in flight, and ends exactly
+ * once: with the response of the leader, at its deadline, or when the member stops.
  */
 export class Leases {
   readonly #pending = new Set<Pending>();
-  /** Those that must be sent, at the end of this turn of the event loop or in the next step(). */
+  /** The requests to send at the end of this turn of the event loop, or in the next step(). */
   #unsent: Pending[] = [];
   #isSendScheduled = false;
 
@@ -84,7 +84,7 @@ export class Leases {
     const permissions = kv.permissionsOf(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
-    // Writes are refused as long as this lease exists.
+    // Only root may renew the lease of a restore, because writes are refused while it exists.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
@@ -245,8 +245,8 @@ export class Leases {
 }
 
 /**
- * The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. A lease outlives the time without
- * a leader.
+ * The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. This lets a lease outlive a
+ * leader election.
  */
 function minLeaseTtlSeconds(electionTimeoutMs: number): number {
   return Math.ceil((1.5 * electionTimeoutMs) / 1000);

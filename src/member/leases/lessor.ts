@@ -13,8 +13,8 @@ import type { Checkpoints } from './checkpoints.js';
  */
 export const ASK_AGAIN = -2;
 /**
- * Maximum number of leases whose end is proposed and not applied yet: with a step every 100 ms at
- * most 1000 per second, as in etcd.
+ * The maximum number of leases whose expiry is proposed but not yet applied. With a step every 100
+ * ms, at most 1000 leases expire per second, as in etcd.
  */
 const MAX_EXPIRING = 100;
 
@@ -22,17 +22,17 @@ const MAX_EXPIRING = 100;
  * Measures the time of leases while this member leads, with its monotonic clock.
  *
  * Invariant: no lease ends before its TTL has passed since its last confirmed renewal. Four rules
- * keep it. Before the lessor renews a lease or returns its remaining time, a majority must confirm
- * that this member still leads. A new leader starts the time of each lease again, from its TTL or
- * its checkpoint. A renewal is confirmed only when the lease has no checkpoint. A former leader
+ * guarantee this. Before the lessor renews a lease or returns its remaining time, a majority must
+ * confirm that this member still leads. A new leader restarts the timer of each lease from its TTL
+ * or its checkpoint. A renewal is confirmed only when the lease has no checkpoint. A former leader
  * cannot end a lease, because the command has no effect in a later term.
  */
 export class Lessor {
   /** Renewals and expiries by this member as leader, for the metrics (status/meters.ts). */
   readonly counts = { renewed: 0, expired: 0 };
-  /** The term in which this member has started the time of all leases. */
+  /** The term in which this member restarted the timers of all leases. */
   #term = 0;
-  /** No lease expires earlier (clock, ms). */
+  /** No lease expires before this clock reading (ms). */
   #nextExpiryAt = 0;
   readonly #expiring = new Set<StoredLease>();
 
@@ -49,12 +49,12 @@ export class Lessor {
     this.#nextExpiryAt = Math.min(this.#nextExpiryAt, lease.expiresAt);
   }
 
-  /** Called after the leases were replaced. A leader then starts the time of all. */
+  /** Called after the leases were replaced. A leader then restarts all their timers. */
   onReplaced(): void {
     this.#term = 0;
   }
 
-  /** Ends expired leases, and records the time of others. Called periodically. */
+  /** Ends expired leases, and records checkpoints for the others. Called periodically. */
   step(): void {
     const now = this.context.clock.now();
     if (!this.#leads()) return;
@@ -87,7 +87,8 @@ export class Lessor {
 
   /**
    * As in etcd, clients can renew their leases while a large command is applied. But an entry that
-   * is still to be applied here may grant or end the lease, and a follower may have answered it.
+   * is still to be applied here may grant or end the lease, and a follower may already have
+   * acknowledged that entry to a client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;
@@ -117,9 +118,10 @@ export class Lessor {
   }
 
   /**
-   * Whether this member leads, and has applied all entries of earlier terms. Then it starts the
-   * time of all leases again, and adds an election timeout, because there may have been no leader
-   * for this time. So no lease ends before the TTL that its client received.
+   * Whether this member is the leader and has applied all entries of earlier terms. The first time
+   * this holds in a term, it restarts the timers of all leases and adds an election timeout,
+   * because there may have been no leader for that long. So no lease ends before the TTL that its
+   * client received.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

@@ -15,10 +15,13 @@ import { ALARM_NAMES } from '../status/own-findings.js';
 const RETRY_MS = 200;
 /** Maximum number of requests to one peer. */
 const MAX_TRIES = 10;
-/** The member id of the alarm if members differ, but none of them from a majority. As in etcd. */
+/** The member id used in the alarm when members differ and no majority agrees, as in etcd. */
 const UNKNOWN_MEMBER = 0n;
 
-/** A caller on the peer port chooses its id, so it could raise any number of them. */
+/**
+ * Limited because a caller on the peer port chooses its own id, and so could raise any number of
+ * alarms.
+ */
 const MAX_DIVERGED_ALARMS = 32;
 
 type HashKV = (revision: number) => Promise<KeySpaceHash>;
@@ -95,7 +98,9 @@ export class CorruptionChecker {
     }
   }
 
-  /** On a leader that a majority still follows: raises the alarm DIVERGED for `peer`. */
+  /**
+   * Raises the alarm DIVERGED for `peer`, if this member is a leader that a majority still follows.
+   */
   reportDiverged(peer: MemberId): void {
     const { consensus, kv } = this.context;
     if (!consensus.knowsRecentCommits() || kv().commandVersion < DIVERGED_ALARM_VERSION) return;
@@ -103,7 +108,10 @@ export class CorruptionChecker {
     if (count < MAX_DIVERGED_ALARMS) this.#raiseAlarm(AlarmType.diverged, peer);
   }
 
-  /** Hashes one revision at a time for peers: each hash reads the complete key space. */
+  /**
+   * Answers a peer's hash request. Only one runs at a time, because each hash reads the whole key
+   * space.
+   */
   async answer({ revision }: HashRequest): Promise<HashResponse> {
     if (this.#isAnswering) return { hash: undefined };
     this.#isAnswering = true;
@@ -187,10 +195,10 @@ export interface MemberHash {
 }
 
 /**
- * The members that differ from a majority, or UNKNOWN_MEMBER if members differ, but no majority is
- * equal.
+ * Returns the members that differ from the majority, or UNKNOWN_MEMBER if members differ and no
+ * majority agrees.
  *
- * @param hashes of the same revision and compact revision
+ * @param hashes the hashes, all for the same revision and compact revision
  * @param clusterSize number of members in the cluster, including those without a hash
  */
 export function membersThatDiffer(

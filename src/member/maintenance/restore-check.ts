@@ -8,8 +8,8 @@ import type { MemberContext } from '../context.js';
 
 /**
  * Rejects with KV_RESTORE_REFUSED if the backup of a restore exceeds the quota or the memory of one
- * of these members. It runs before the last step is proposed: after that, no member may refuse, and
- * one whose heap is too small would abort at each start.
+ * of these members. It runs before the last step is proposed, because after that no member may
+ * refuse, and a member whose heap is too small would abort at each start.
  */
 export async function requireUploadFits(
   { scheduler, maxMemoryBytes = Infinity }: MemberContext,
@@ -18,11 +18,11 @@ export async function requireUploadFits(
   members: readonly DescribedMember[],
 ): Promise<void> {
   const { upload } = await loadState(view);
-  // The restore has ended. The state machine says how.
+  // The restore has already ended. The state machine reports its outcome.
   if (upload?.id !== id || upload.finishedMs > 0) return;
   const steps = censusOfUpload(view, upload, maxMemoryBytes);
   const census = await scheduler.finish('reads', MEMBER, steps);
-  // The disk was checked for each part of the upload.
+  // Disk space was already checked for each part of the upload.
   const shortage = shortageOf(members, { ...census, diskBytes: 0 }, (bytes) => `${bytes} bytes`);
   if (shortage !== null) throw restoreRefused(shortage);
 }

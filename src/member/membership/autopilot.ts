@@ -13,7 +13,7 @@ import {
   wantedVoters,
 } from './wanted-voters.js';
 
-/** How often the autopilot checks whether a change can go on, in ms. */
+/** How often the autopilot checks whether a change can proceed, in ms. */
 const BUSY_POLL_MS = 10;
 
 /**
@@ -28,7 +28,9 @@ export class Autopilot {
   readonly #bootId: number;
   #sequence = 0;
   #term = 0;
-  /** Since when (clock, ms) this leader has watched the members without a break. */
+  /**
+   * The clock reading (ms) since which this leader has watched the members without interruption.
+   */
   #watchingSince = 0;
   #watchedAt = -Infinity;
   /** The empty entry that was appended when the change with this description became due. */
@@ -53,7 +55,7 @@ export class Autopilot {
     return wantedVoters(members, voterSettingsOf(this.context)).some((one) => one.isLearner);
   }
 
-  /** Whether votes are about to move. Only the leader may ask. */
+  /** Whether votes are about to move. Call this only on the leader. */
   get isMovingVotes(): boolean {
     return this.#dueVoters(this.#observe()) !== null;
   }
@@ -66,7 +68,7 @@ export class Autopilot {
     }
   }
 
-  /** @returns whether a change is under way */
+  /** @returns whether a change is in progress */
   #step(): boolean {
     const members = this.#observe();
     if (!this.queue.canAppend) return true;
@@ -87,7 +89,8 @@ export class Autopilot {
 
   #dueVoters(members: readonly MemberHealth[]): MemberHealth[] | null {
     const { clock, electionTimeoutMs } = this.context;
-    // A later leader of 0.3.0 would send the joint change to a member that cannot read it.
+    // A 0.3.0 member that becomes leader later would send the joint change to an outdated member,
+    // which cannot read it.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
@@ -97,7 +100,8 @@ export class Autopilot {
 
   /**
    * Whether a majority of the present voters, and all of `wanted` that look healthy, have stored an
-   * entry since the change became due. One that does not store it soon is no longer healthy.
+   * entry since the change became due. A member that does not store it soon stops counting as
+   * healthy.
    */
   #haveProvedHealth(wanted: readonly MemberHealth[]): boolean {
     const { consensus } = this.context;
@@ -121,14 +125,14 @@ export class Autopilot {
   #observe(): MemberHealth[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
-    // If this process was suspended, the silence of the others is not their fault.
+    // If this process was suspended, the other members only appear silent, so start watching again.
     if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
       this.#term = consensus.term;
       this.#watchingSince = now;
     }
     this.#watchedAt = now;
     const timeouts = (ms: number) => Math.min(ms, now - this.#watchingSince) / electionTimeoutMs;
-    // A member that has asked to announce its stop must not get a vote meanwhile.
+    // A member whose stop announcement is still queued must not be promoted.
     const stops = this.queue.waitingChanges.filter(
       (change) => change.kind === 'announce' && change.management?.isStopping,
     );

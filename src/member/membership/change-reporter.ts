@@ -3,14 +3,14 @@ import { decodeMemberChange, type MemberRecord } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
 import type { MemberContext } from '../context.js';
 
-/** A change of its members that a self-managed cluster has made by itself. */
+/** A membership change that a self-managed cluster has made automatically. */
 export interface MembershipChange {
   /** A replica joins as a learner. `promote` gives it a vote, and `demote` takes the vote away. */
   readonly kind: 'add' | 'promote' | 'demote' | 'remove';
   readonly memberId: bigint;
   /** Empty until the member has started for the first time. */
   readonly name: string;
-  /** For people, such as `a voter stops`. */
+  /** A human-readable reason, such as `a voter stops`. */
   readonly reason: string;
 }
 
@@ -24,7 +24,7 @@ const MESSAGES = {
 /** On every member: logs, counts and passes on each automatic change that it applies. */
 export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
-  /** Before the change. It has the name of a member that is removed. */
+  /** The member list before the change. It still has the name of a removed member. */
   #members: readonly MemberRecord[];
   /** The setting that was logged last. */
   #voters = 0;
@@ -52,7 +52,7 @@ export class ChangeReporter {
     }
   }
 
-  /** Also after each start, because a member then publishes itself. */
+  /** This also logs after each start, because the member's publication triggers it. */
   #reportVoterCount(): void {
     const { kv, logger, selfManagement } = this.context;
     const { voters } = kv().settings;

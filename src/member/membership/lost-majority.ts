@@ -35,8 +35,8 @@ export function missingVoters(members: readonly DescribedMember[]): string[] {
 }
 
 /**
- * Reports a lost majority. Only a person may repair it: the missing voters may only be cut off, and
- * go on without this member.
+ * Reports a lost majority. Only an operator may repair the cluster, because the missing voters may
+ * merely be partitioned and continue without this member.
  */
 export async function runMajorityCheck(
   context: MemberContext,
@@ -46,7 +46,7 @@ export async function runMajorityCheck(
   const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
   let dueAt = after(FIRST_REPORT_TIMEOUTS);
   while (!consensus.isStopped) {
-    // Without an entry, the other members may just not have started yet.
+    // If the log is empty, the other members may simply not have started yet.
     if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
       dueAt = after(FIRST_REPORT_TIMEOUTS);
     } else if (clock.now() >= dueAt) {
@@ -77,8 +77,9 @@ interface RepairReporter {
 }
 
 /**
- * See `MemberApi.announceRepair`. A member announces before it asks. So of two members that reach
- * each other, at least one learns of the other's repair, and refuses.
+ * See `MemberApi.announceRepair`. A member announces its repair before it queries the others. So if
+ * two members that can reach each other both start a repair, at least one learns of the other's
+ * repair and refuses.
  *
  * @throws MemberError MEMBER_STOPPED
  */

@@ -90,7 +90,7 @@ export class Membership implements MembershipApi {
     if (kv().members().length === 0) {
       throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');
     }
-    // Until its first start it has no data that would be worth waiting for.
+    // Until its first start, the replica has no data that would be worth waiting for.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {
@@ -126,7 +126,7 @@ export class Membership implements MembershipApi {
     if (this.#isLeaving) return;
     this.#isLeaving = true;
     const { consensus, clock, electionTimeoutMs } = this.context;
-    // Until then, clients of this member get their responses, and its last messages reach the
+    // The delay lets this member's clients get their responses, and its last messages reach the
     // peers.
     this.node.spawn(async () => {
       await clock.sleep(electionTimeoutMs);

@@ -14,7 +14,7 @@ import { type ChangeRequest, configurationAfter, membersOf } from './reconfigura
 
 /*
  * Checks the membership changes that peers send. Other commands are ignored if they cannot be
- * applied. A change cannot be ignored: it is in force as soon as it is in the log.
+ * applied. A change cannot be ignored, because it takes effect as soon as it is in the log.
  */
 
 /** A command has six bytes for the boot id. */
@@ -41,9 +41,9 @@ export function readChangeRequest({
 }
 
 /**
- * An entry has a configuration if and only if its command is a membership change, and that change
- * leads from the configuration before it to its own. The entry that ends a joint change has no
- * command.
+ * An entry has a configuration if and only if its command is a membership change, and applying that
+ * change to the previous configuration must produce the entry's configuration. The entry that ends
+ * a joint change has no command.
  *
  * @param removed members whose removal is applied here
  * @throws MalformedMessageError

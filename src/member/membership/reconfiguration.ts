@@ -43,12 +43,16 @@ const POLL_MS = 20;
 /** Changes that may wait at a leader. */
 export const MAX_WAITING_CHANGES = 100;
 /**
- * Outcomes that a leader keeps for repeated requests, and applied changes that a member remembers.
+ * The number of outcomes that a leader keeps for repeated requests, and of applied changes that a
+ * member remembers.
  */
 const MAX_REMEMBERED_CHANGES = 1000;
-/** A learner that holds this part of the leader's log can be promoted, as in etcd. */
+/** A learner that holds this fraction of the leader's log can be promoted, as in etcd. */
 const IN_SYNC_PART = 0.9;
-/** Learners of a self-managed cluster. The peer port must have room for their connections. */
+/**
+ * The maximum number of learners in a self-managed cluster. The peer port must have room for their
+ * connections.
+ */
 export const MAX_MANAGED_LEARNERS = 32;
 
 /**
@@ -148,9 +152,10 @@ export class ReconfigurationQueue {
   }
 
   /**
-   * Null while it depends on members that look healthy, and have not shown it yet.
+   * Returns null while the answer depends on members that look healthy but have not proved it yet.
    *
-   * @param emptyIndex the entry by which they show it; null: it is not appended yet
+   * @param emptyIndex the index of the empty entry that they must store as proof, or null if it is
+   *   not appended yet
    */
   #attempt(request: ChangeRequest, emptyIndex: number | null): ChangeAnswer | null {
     const kv = this.context.kv();
@@ -198,7 +203,7 @@ export class ReconfigurationQueue {
 /** What a leader knows of the members. */
 export interface ClusterView {
   readonly members: readonly MemberRecord[];
-  /** Of the leader's log. */
+  /** The last index of the leader's log. */
   readonly lastIndex: number;
   /** How much of the leader's log a member is known to hold; null when nothing is known of it. */
   matchIndexOf(id: bigint): number | null;
@@ -206,9 +211,9 @@ export interface ClusterView {
 }
 
 /**
- * Why a change would endanger the cluster: etcd's strict reconfig check, in its order. Null when it
- * would not. Unlike etcd it also requires of a promotion that the new configuration has a healthy
- * majority.
+ * Returns the reason why a change would endanger the cluster, or null if it is safe. This is etcd's
+ * strict reconfig check, with the checks in the same order. Unlike etcd, it also requires a healthy
+ * majority in the new configuration after a promotion.
  */
 export function checkReconfiguration(
   change: MemberChange,
@@ -220,7 +225,7 @@ export function checkReconfiguration(
     // promoted.
     const learner = view.members.find(({ id }) => id === change.id);
     if (!learner) return 'MEMBER_NOT_FOUND';
-    // A learner stops as soon as it has announced it.
+    // A learner stops as soon as it has announced its stop.
     if (learner.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
     if (!isInSync(change.id, view)) return 'MEMBER_LEARNER_NOT_READY';
   }
@@ -267,10 +272,10 @@ function checkPromotion(
   const majority = majorityOf(voters.length + 1);
   // The learner has started, or it would not be in sync.
   if (countStarted(voters, view) + 1 < majority) return 'MEMBER_NOT_ENOUGH_STARTED';
-  // Refused for that reason later.
+  // The id is not a learner. A later check refuses the change for that reason.
   if (!view.members.some((member) => member.id === id && member.isLearner)) return null;
-  // The learner may lack a tenth of the log. So that writes need not wait for it, the others must
-  // be a majority without it; only a lone voter cannot be.
+  // The learner may lack a tenth of the log. The other voters must form a majority without it, so
+  // that writes need not wait for it. A single voter is exempt, because it cannot.
   const needed = Math.min(majority, voters.length);
   return view.isHealthy(id) && countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
 }
@@ -293,8 +298,8 @@ function isInSync(id: bigint, view: ClusterView): boolean {
 }
 
 /**
- * A member publishes its name when it starts for the first time. One that answers has started,
- * published or not.
+ * A member publishes its name when it starts for the first time. A member that answers has started,
+ * even if it has not published yet.
  */
 function countStarted(members: readonly MemberRecord[], view: ClusterView): number {
   return members.filter(({ id, name }) => name !== '' || view.isHealthy(id)).length;

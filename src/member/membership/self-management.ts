@@ -12,17 +12,18 @@ import { voterSettingsOf } from './voter-count.js';
 import { assumeHealthy, isStopping, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
- * A member with a persistent directory stops without a hand-over when a leader has changed nothing
- * for so many election timeouts. Others wait on, because their vote and their data end with them.
+ * A member with a persistent directory stops without a hand-over when the leader has changed
+ * nothing for this many election timeouts. Other members keep waiting, because their vote and their
+ * data are lost when they stop.
  */
 const HAND_OVER_TIMEOUTS = 5;
 /** How often a member checks whether it has handed over, in ms. */
 const HAND_OVER_POLL_MS = 20;
 
 /**
- * What each member does for a self-managed cluster. It announces in the list of members that the
- * autopilot may manage it, and later that it stops. It changes no vote itself: it waits for the
- * autopilot of the leader.
+ * What each member does for a self-managed cluster. It announces in the member list that the
+ * autopilot may manage it, and later that it stops. It changes no vote itself, but waits for the
+ * leader's autopilot.
  *
  * Invariant: an announcement is a membership change, so the leader orders it with all others. A
  * learner that has applied the announcement of its stop will not get a vote.
@@ -56,7 +57,7 @@ export class SelfManagement {
 
   /**
    * Keeps the announcement up to date. Call this when the member has caught up. A member that is
-   * managed by hand only withdraws the announcement of an earlier incarnation.
+   * managed manually only withdraws the announcement of an earlier incarnation.
    */
   async run(): Promise<void> {
     const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
@@ -93,7 +94,8 @@ export class SelfManagement {
   get #announcement(): Management | undefined {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
-    // The process that should start this member again may end too. So only a learner may stay.
+    // The process that should restart this member may end too, so the member may stay in the
+    // cluster only as a learner.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -119,7 +121,7 @@ export class SelfManagement {
     }
   }
 
-  /** True also while that is not known. */
+  /** Whether this member is still waiting to be promoted. Also true while the answer is unknown. */
   async #isDueVote(): Promise<boolean> {
     const { consensus } = this.context;
     if (!this.#own) return false;
@@ -131,8 +133,8 @@ export class SelfManagement {
   }
 
   /**
-   * Voters that stop too early take the majority with them, perhaps for good. So a time without a
-   * leader is no reason to give up, unless the processes of too many voters have ended.
+   * Voters that stop too early cost the cluster its majority, perhaps permanently. So the member
+   * keeps waiting while there is no leader, unless the processes of too many voters have ended.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
@@ -164,7 +166,7 @@ export class SelfManagement {
   }
 
   /**
-   * A voter stays while the autopilot may still move a vote, also that of another member, because
+   * A voter stays while the autopilot may still move a vote, even another member's vote, because
    * each change needs a majority. Only the leader knows who is healthy, so this assumes that all
    * are.
    */
@@ -177,7 +179,7 @@ export class SelfManagement {
     if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
     if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
     const all = members().map((member) => assumeHealthy(member, member.id === leaderId));
-    // A leader that is managed by hand has no autopilot.
+    // A manually managed leader has no autopilot.
     if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
     const wanted = wantedVoters(all, voterSettingsOf(this.context));
     return wanted.length === 0 || movedVotes(all, wanted).length === 0;

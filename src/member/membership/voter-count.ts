@@ -9,10 +9,10 @@ export function voterSettingsOf(context: MemberContext): VoterSettings {
 /**
  * How many voters a self-managed cluster should have.
  *
- * A cluster has no setting until all its initial members have started. The option of this member
- * then counts, unless the present voters show that the others have another one. They differ by one
- * from the right number while a leader of 0.3.0 moves a vote, and are fewer after replicas have
- * left.
+ * A cluster has no setting until all its initial members have started. Until then this member's
+ * option applies, unless the current number of voters shows that the other members have a different
+ * option. That number is off by one while a 0.3.0 leader moves a vote, and is too low after
+ * replicas have left.
  */
 function voterCountOf({ kv, consensus, selfManagement }: MemberContext): number {
   const { voters } = kv().settings;

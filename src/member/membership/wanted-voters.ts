@@ -4,13 +4,13 @@ import { failureDomainOf, hostOf, majorityOf, toleranceOf } from '../../lib/vote
 import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
 
 /*
- * The rules of a self-managed cluster. They have no clock, disk or network. docs/decisions/0033
+ * The rules of a self-managed cluster. They use no clock, disk or network. docs/decisions/0033
  * gives their reasons. All times are in election timeouts.
  */
 
 /** A voter that is not healthy for this long loses its vote, if a learner can take it. */
 const REPLACE_AFTER = 5;
-/** It keeps its vote this long if the replacement would give one zone a majority. */
+/** An unhealthy voter keeps its vote this long if replacing it would give one zone a majority. */
 const ZONE_MAJORITY_AFTER = 600;
 /** A silent learner is removed after this time if it will not return. */
 const REMOVE_GONE_AFTER = 1;
@@ -21,15 +21,15 @@ const REMOVE_PERSISTENT_AFTER = 600;
 /** A member as the leader sees it. */
 export interface MemberHealth extends MemberRecord {
   readonly isLeader: boolean;
-  /** It stores new entries. A learner must also have started, and have intact data. */
+  /** The member stores new entries. A learner must also have started and have intact data. */
   readonly isHealthy: boolean;
-  /** For how long it has not been healthy, has made no progress, and has not replied at all. */
+  /** How long the member has been unhealthy, without progress, and silent, respectively. */
   readonly unhealthyFor: number;
   readonly stalledFor: number;
   readonly silentFor: number;
 }
 
-/** For callers that do not lead, and so do not know who is healthy. */
+/** For callers other than the leader, which do not know who is healthy. */
 export function assumeHealthy(member: MemberRecord, isLeader: boolean): MemberHealth {
   return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
 }
@@ -41,7 +41,7 @@ export interface VoterSettings {
   readonly knowsZones: boolean;
 }
 
-/** The voters that the cluster should have now. None if all members leave. */
+/** The voters that the cluster should have now. Empty if all members are leaving. */
 export function wantedVoters(
   members: readonly MemberHealth[],
   settings: VoterSettings,
@@ -95,7 +95,7 @@ function mustWait(
   limit: number,
 ): boolean {
   const voters = members.filter(({ isLearner }) => !isLearner);
-  // A voter that is about to stop has no time to wait for another one.
+  // A voter that is about to stop cannot wait for a failed voter to return.
   if (voters.some(isStopping)) return false;
   const mayReturn = (voter: MemberHealth) =>
     !voter.isHealthy && voter.unhealthyFor < limit && !hasReturned(voter, members);
@@ -117,14 +117,15 @@ export function movedVotes(
   return [...promoted, ...demoted];
 }
 
-/** Why the cluster should remove `member` now. Null: it should not. */
+/** The reason to remove `member` now, or null if it should stay. */
 export function removalReason(
   member: MemberHealth,
   members: readonly MemberHealth[],
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
-  // One that still replies gets the longest time: it may be installing a large snapshot.
+  // A learner that still replies gets the longest time, because it may be installing a large
+  // snapshot.
   const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
   if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
     return 'it has made no progress for a long time';
@@ -141,18 +142,21 @@ export function isStopping({ management }: MemberRecord): boolean {
   return management?.isStopping === true;
 }
 
-/** A voter that is down stays a candidate. A member that is managed by hand keeps its role. */
+/** A voter that is down stays a candidate. A manually managed member keeps its role. */
 function isCandidate(member: MemberHealth): boolean {
   if (!member.isLearner) return !isLeaving(member);
   return member.management !== undefined && member.isHealthy && !isStopping(member);
 }
 
-/** It stops, and will not start again. */
+/** Whether the member is stopping and will not start again. */
 function isLeaving(member: MemberRecord): boolean {
   return isStopping(member) && member.management?.isTemporary === true;
 }
 
-/** Whether its replica has joined again with a new id. The address alone may have been reused. */
+/**
+ * Whether the member's replica has rejoined with a new id. The name must match too, because the
+ * address may have been reused.
+ */
 function hasReturned({ name, peerURLs }: MemberHealth, members: readonly MemberHealth[]): boolean {
   const namesakes = members.filter((other) => other.isHealthy && other.name === name);
   return name !== '' && hasAnyOf(namesakes, peerURLs);

@@ -29,8 +29,9 @@ interface Pending {
  * sequence identify the proposal.
  *
  * Invariant: a proposal is applied at most once. The transport delivers it at most once, and a
- * leader appends it only in the term in which it was sent. Terms never decrease along a log, so it
- * is lost for good when an entry of a later term is applied first. Only then it is sent again.
+ * leader appends it only in the term in which it was sent. Terms never decrease along a log, so the
+ * proposal is permanently lost when an entry of a later term is applied first. Only then is it sent
+ * again.
  */
 export class PendingProposals {
   /** Failed proposals: rejected, lost or timed out. */
@@ -68,7 +69,7 @@ export class PendingProposals {
     return this.#pending.get(sequence) !== undefined;
   }
 
-  /** Ends a proposal whose outcome is known from elsewhere than its applied entry. */
+  /** Ends a proposal whose outcome was learned by some other means than applying its entry. */
   settle(sequence: number, error: MemberError | null): void {
     const pending = this.#pending.get(sequence);
     if (pending) this.#end(sequence, pending, error, EMPTY_RESULT);
@@ -166,10 +167,10 @@ function refusal(error: Error): MemberError {
   return new MemberError(isOverload ? 'MEMBER_TOO_MANY_REQUESTS' : 'MEMBER_STOPPED', error.message);
 }
 
-/** etcd measures a request with its envelope and request id. */
+/** etcd counts the envelope and the request id toward the size of a request. */
 const PROPOSAL_ENVELOPE_BYTES = 18;
 
-/** Why a write is rejected before it is appended; null: it is not. */
+/** The reason to reject a write before it is appended, or null if there is none. */
 export function writeRefusal(
   consensus: RaftStatus,
   requestBytes: number,

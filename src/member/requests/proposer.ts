@@ -14,17 +14,20 @@ import { type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
-/** The writes of callers without credentials weigh more, because each user can be one of them. */
+/**
+ * Writes of unauthenticated clients weigh more, because any user could also connect without
+ * credentials.
+ */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The part of the leader's limit that the writes of one member can take. So the members slow down
- * their busiest callers before the leader, which does not know callers, refuses anybody.
+ * The fraction of the leader's limit that one member's writes can use. This makes members slow down
+ * their busiest callers before the leader, which cannot tell callers apart, rejects any write.
  */
 const LOG_PART = 1 / 4;
 
 /**
- * Turns a write into a command, and proposes it to the leader. All writes take this way, except
- * changes of the members.
+ * Turns a write into a command, and proposes it to the leader. All writes take this path, except
+ * membership changes.
  *
  * Invariant: `done` is called exactly once. Either the write is refused here, and then it has not
  * entered the log, or it is handed to PendingProposals, which ends it.
@@ -64,10 +67,11 @@ export class Proposer {
     const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
     if (invalid) return this.#refuse(invalid, done);
 
-    // Other members accept the administration of users and roles only with a user
+    // Other members accept a change of users and roles only if it names a user
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    // Taken before the write waits, so that a change of users in the meantime rejects it.
+    // The revision is taken before the write waits, so that the write is rejected if users change
+    // in the meantime.
     const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
     const start = (leave: Leave): void => {
@@ -97,8 +101,8 @@ export class Proposer {
   #refuse(error: KvError | MemberError, done: Done<KvResult>): void {
     this.#refused++;
     const refuse = () => this.context.clock.defer(() => done(error));
-    // As in etcd, this error waits for the alarm, so that the client finds it. See afterChange for
-    // the exceptions.
+    // As in etcd, this error waits for the alarm, so that the client can see the alarm afterwards.
+    // See afterChange for the exceptions.
     if (error.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
     else refuse();
   }

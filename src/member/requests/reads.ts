@@ -26,7 +26,7 @@ const SLOW_READ_INDEX_MS = 500;
  * dissertation, 6.4).
  *
  * Invariant: a read that has passed sees every write that any member acknowledged before the read
- * began. It relies on no clock: a majority confirms the leader after the read has begun.
+ * began. It relies on no clock, because a majority confirms the leader after the read has begun.
  */
 export class ReadBarrier {
   /** Counters for the metrics. */
@@ -46,8 +46,8 @@ export class ReadBarrier {
   /**
    * Calls back when everything that was committed before this call is applied here.
    *
-   * @param canSkipApply called when a majority has confirmed the leader, if entries through its
-   *   argument are still to be applied. True: the caller does not need them
+   * @param canSkipApply called when a majority has confirmed the leader, if entries up to
+   *   `readIndex` are not applied yet. It returns true if the caller does not need them
    * @param call receives the times of the two waits
    * @param begunAt clock reading (ms), if the caller has one
    */
@@ -94,9 +94,12 @@ function errorOf(end: 'late' | 'stopped'): MemberError {
   return new MemberError('MEMBER_TIMEOUT', 'the read was not confirmed and applied in time');
 }
 
-/** Keys that a read goes over before others get their turn. */
+/** The number of keys that a read visits before other reads get a turn. */
 export const STEP_KEYS = 1000;
-/** Only one read at a time goes on beyond this many bytes, as partial results are not charged. */
+/**
+ * Only one read at a time may grow beyond this many bytes, because partial results are not charged
+ * to the memory budget.
+ */
 const LARGE_READ_BYTES = 16 * 1024 * 1024;
 
 /** A read that is done in steps. */
@@ -126,12 +129,12 @@ export class Queries {
       kv.permissionsOf(call.caller ?? null)?.checkRead(request);
       return kv.openRange(request);
     };
-    // Reads of one key do not wait behind those of ranges.
+    // Single-key reads do not wait behind range reads.
     const workClass = request.rangeEnd === '' ? 'gets' : 'reads';
     this.#serve('Range', request.serializable, call, workClass, done, open);
   }
 
-  /** Reads the first part of a range. Each part has a turn of the event loop of its own. */
+  /** Reads the first part of a range. Each part gets its own turn of the event loop. */
   rangePart(request: RangeRequest, call: RequestContext, done: Done<RangePart>): void {
     const read = (kv: KvStateMachine): void => {
       const open = (): RangePart => {
@@ -160,7 +163,8 @@ export class Queries {
   }
 
   /**
-   * Runs any read of what is applied in steps, with the limits of ranges. `read` may begin twice.
+   * Runs an arbitrary read of the applied state in steps, with the same limits as range reads.
+   * `read` may be started twice.
    */
   inSteps(
     call: RequestContext,
@@ -178,7 +182,10 @@ export class Queries {
     return promised((done) => this.#begin(call, 'reads', done, open));
   }
 
-  /** Hot: each closure and each reading of the clock costs about 1 % of the throughput of gets. */
+  /**
+   * This is a hot path. Each closure and each clock reading costs about 1 % of the throughput of
+   * gets.
+   */
   #serve(
     metricName: string,
     isSerializable: boolean,
@@ -201,8 +208,8 @@ export class Queries {
   }
 
   /**
-   * Without a leader this takes seconds. Meanwhile a cancelled request must not stay in memory, so
-   * then `onEnd` is called early, with undefined.
+   * Without a leader, confirmation takes seconds. A cancelled request must not stay in memory that
+   * long, so on cancellation `onEnd` is called early, with undefined.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;
@@ -243,8 +250,9 @@ export class Queries {
   }
 
   /**
-   * Most reads need no other step. Discards the result when there is no room for it. This step has
-   * no time limit. Otherwise a garbage collection could make a small read wait for the long ones.
+   * Most reads finish in this step. It discards the result if the memory budget has no room for it.
+   * The step has no time limit, because otherwise a garbage collection could make a small read wait
+   * behind the long ones.
    */
   #firstStep(
     call: RequestContext,
@@ -272,7 +280,7 @@ export class Queries {
   }
 
   /**
-   * Starts a read that needs several steps, once few others are under way and their results have
+   * Starts a read that needs several steps, once few others are in flight and their results have
    * been received.
    */
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
@@ -340,7 +348,7 @@ export function runHash(
   });
 }
 
-/** Null if `open` failed. Then `done` was called with the error. */
+/** Returns null if `open` failed, after calling `done` with the error. */
 function opened<T>(
   open: (kv: KvStateMachine) => T,
   kv: KvStateMachine,
@@ -355,7 +363,8 @@ function opened<T>(
 }
 
 /**
- * Null if the read needs more steps; undefined if it failed. Then `done` was called with the error.
+ * Returns null if the read needs more steps. Returns undefined if it failed, after calling `done`
+ * with the error.
  */
 function stepped<T>(read: SteppedRead<T>, done: Done<never>, slice?: Slice): T | null | undefined {
   try {

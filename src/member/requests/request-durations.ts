@@ -30,9 +30,10 @@ export class RequestDurations extends OutcomeHistograms {
   }
 
   /**
-   * Returns `done`, and observes the time until it is called. An error of the state machine is a
-   * result: a request has failed if it was not executed, or if that is unknown. Does not refer to
-   * the request, which would then stay in memory until the outcome is known.
+   * Wraps `done` to measure the time until it is called. An error from the state machine counts as
+   * a success. A request counts as failed only if it was not executed or its outcome is unknown.
+   * The wrapper holds no reference to the request, which would otherwise stay in memory until the
+   * outcome is known.
    *
    * @param type see metricNameOf
    * @param arrivedAt clock reading (ms)

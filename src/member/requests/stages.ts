@@ -3,8 +3,8 @@ import type { RequestProgress } from '../../rpc/handlers.js';
 import type { RequestStages } from '../api.js';
 
 /**
- * The stages of a request. If it has failed, the stage that it did not complete has the rest of the
- * time. Empty if the request has neither written nor read keys.
+ * The stages of a request. If the request failed, the remaining time is attributed to the stage
+ * that it did not complete. Empty if the request has neither written nor read keys.
  *
  * @param begunAt clock reading (ms), like `endedAt`
  */

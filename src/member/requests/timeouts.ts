@@ -4,8 +4,8 @@ import type { MemberContext } from '../context.js';
 const TIMEOUT_POLL_MS = 100;
 
 /**
- * Runs as long as the member: fails writes and reads whose deadline has passed. It never waits for
- * the disk, which may hang. Lease renewals and queries time out in `Leases.run`.
+ * Runs until the member stops, and fails writes and reads whose deadline has passed. It never waits
+ * for the disk, which may hang. Lease renewals and queries time out in `Leases.run`.
  */
 export async function runRequestTimeouts(
   { clock, consensus }: MemberContext,

@@ -6,7 +6,7 @@ import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 
-/** Each of these costs fills the lane of writes. */
+/** Any one of these costs is enough to fill the write lane. */
 const FULL_COPIED_BYTES = 128 * 1024 * 1024;
 const FULL_READ_BYTES = 1024 * 1024 * 1024;
 const FULL_VISITED_KEYS = 10_000_000;
@@ -22,15 +22,15 @@ export function estimateCost(
   if (!write) return NO_COST;
   const cost = kv.costOf(write);
   if (cost.refusal === null && weighWrite(cost) === 1) return cost;
-  // The cost would reveal the size of keys. Only applying the write can deny it, because this
-  // member may lag.
+  // The cost would reveal the size of keys to a caller without permission. The write is not denied
+  // here, because this member may lag, so permissions are enforced when it is applied.
   return isPermitted(kv, write, caller) ? cost : NO_COST;
 }
 
 /**
  * The weight of a write for admission control.
  *
- * @param sizePart the part of the lane that the size of its request fills
+ * @param sizePart the fraction of the lane that the request fills by its size
  */
 export function weighWrite(cost: WriteCost, sizePart = 0): number {
   const part = Math.max(

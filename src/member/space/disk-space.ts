@@ -9,8 +9,8 @@ import { MemberError } from '../errors.js';
 import type { DiskUsage } from './disk-usage.js';
 
 /**
- * The disk has enough space again when this many times the reserve is free. A compaction of LevelDB
- * changes the free space less.
+ * The disk has enough space again when this many times the reserve is free. This margin is larger
+ * than the fluctuation that a LevelDB compaction causes.
  */
 const RECOVERED = 1.5;
 /**
@@ -33,8 +33,8 @@ export class DiskSpace implements DiskSpaceStatus {
   isLow = false;
   #lacksMajority = false;
   /**
-   * When too few voters responded for the first time (clock, ms). Null: enough respond, or it does
-   * not matter.
+   * The clock reading (ms) since which too few voters have responded. Null if enough respond, or if
+   * it does not matter.
    */
   #silentSince: number | null = null;
 
@@ -84,7 +84,8 @@ export class DiskSpace implements DiskSpaceStatus {
       answers.some(({ voter, hasSpace }) => voter === id && hasSpace !== false);
     this.#lacksMajority = areDown || !hasQuorum(configuration, mayHaveSpace);
     if (!isExhausted || !canLeave || consensus.isStopped) return;
-    // Otherwise its alarm would stop all puts until the leader counts this member as down.
+    // Update the alarm first. Otherwise this member's alarm would block all puts until the leader
+    // counts the member as down.
     await this.updateAlarm();
     if (this.context.consensus.isStopped) return;
     if (consensus.isLeader) await this.#transferLeadership(withSpace);

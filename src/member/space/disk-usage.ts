@@ -16,8 +16,8 @@ export class DiskUsage {
   ) {}
 
   /**
-   * The size of the files of the key space, and of the records that were added since they were
-   * measured. That is seconds ago, in which a new member may have received all data.
+   * The size of the key space's files plus the records added since the last measurement. That
+   * measurement can be seconds old, which is enough time for a new member to receive all data.
    */
   get dbSizeBytes(): number {
     return this.#dbSizeBytes + Math.max(0, this.context.kv().bytes - this.#measuredRecordBytes);

@@ -13,15 +13,20 @@ import type { DiskUsage } from './disk-usage.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
-/** Below this part of the quota and of the maximum memory, the member clears its alarm. */
+/** Below this fraction of the quota and of the maximum memory, the member clears its alarm. */
 const CLEAR_BELOW = 0.9;
-/** A write is stored in the log, in the key space, and there again by compactions of LevelDB. */
+/**
+ * A write is stored in the log, in the key space, and once more when LevelDB compacts the key
+ * space.
+ */
 const COPIES = 3;
 /**
  * The leader clears the alarm of a member that has not responded for this many election timeouts.
  */
 const TIMEOUTS_UNTIL_DOWN = 10;
-/** Rejected writes that may wait for the alarm. Each keeps its request in memory. */
+/**
+ * The maximum number of rejected writes that wait for the alarm. Each keeps its request in memory.
+ */
 const MAX_WAITING_WRITES = 16;
 
 /**
@@ -30,8 +35,8 @@ const MAX_WAITING_WRITES = 16;
  * afterwards. While the alarm is active, the cluster rejects writes that need space. The alarm is
  * replicated, so that all members reject the same writes.
  *
- * Invariant: a member has at most one change of an alarm under way. It clears only alarms that were
- * raised automatically, never those of a user.
+ * Invariant: a member has at most one alarm change in flight. It clears only alarms that were
+ * raised automatically, never alarms that a user raised.
  */
 export class NoSpaceAlarm {
   /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
@@ -57,7 +62,8 @@ export class NoSpaceAlarm {
     const fitsDisk =
       this.diskSpace.freeBytes - COPIES * this.#acceptedBytes >= reserveBytes ||
       !this.diskSpace.isNeeded;
-    // A restore may be the way out of an exceeded quota, so only the disk limits its upload.
+    // A restore may be the way to recover from an exceeded quota, so only disk space limits its
+    // upload.
     const fits = fitsDisk && (kind === CommandKind.restore || this.#shortage(1, cost) === null);
     if (fits || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
@@ -101,10 +107,13 @@ export class NoSpaceAlarm {
     return kv().alarms.find(AlarmType.noSpace, memberId);
   }
 
-  /** What the member lacks if it may use this part of each limit; null: nothing. */
+  /**
+   * Returns the resource that runs short if the member may use the fraction `part` of each limit,
+   * or null if none does.
+   */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
     const { kv, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.context;
-    // Compacted history does not count: SpaceReclaimer removes it from the files.
+    // Compacted history does not count, because SpaceReclaimer removes it from the files.
     if (kv().bytes + moreBytes >= part * quotaBytes) return 'quota';
     if (kv().memoryBytes >= part * maxMemoryBytes) return 'memory';
     return this.diskSpace.isLow && this.diskSpace.isNeeded ? 'disk' : null;
@@ -130,8 +139,8 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Without a leader within an election timeout the change is dropped, since its reason may have
-   * passed by then.
+   * The change is dropped if there is no leader within an election timeout, because its reason may
+   * no longer hold by then.
    */
   #set(
     action: number,

@@ -2,21 +2,24 @@ import type { KvStateMachine } from '../../kv/state-machine.js';
 import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
-/** A view that is being read may keep as much removed data as it has data, and this much more. */
+/**
+ * A view that is being read may retain removed data up to the size of its own data plus this many
+ * bytes.
+ */
 const KEPT_BYTES = 64 * MIB;
-/** What a view may keep when its reader has stalled, or the disk is almost full. */
+/** The bytes that a view may retain when its reader has stalled or the disk is almost full. */
 const LEAST_KEPT_BYTES = 4 * MIB;
 const STALLED_AFTER_MS = 30_000;
 
 /** A backup, or a snapshot for a peer, that is being read. */
 export class OpenView {
-  /** Why the member has closed the view. Null: it has not. */
+  /** The reason why the member closed the view, or null if it has not. */
   expiry: string | null = null;
   /** The last compaction that was complete when the view was opened. */
   readonly compaction: number;
   readonly #dataBytes: number;
   readonly #writtenBytes: number;
-  /** When (clock, ms) the first check after the last read was. */
+  /** The clock reading (ms) of the first check after the last read. */
   #idleSince = Infinity;
 
   constructor(
@@ -37,8 +40,8 @@ export class OpenView {
   async limit(now: number, isDiskLow: boolean): Promise<void> {
     this.#idleSince = Math.min(this.#idleSince, now);
     const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
-    // All that was there or was written since, less what is in use now. This includes rewritten
-    // chunks and leases.
+    // The view retains the data that existed when it was opened or were written since, minus the
+    // data in use now. This includes rewritten chunks and leases.
     const keptBytes =
       this.#dataBytes + this.store.writtenBytes - this.#writtenBytes - this.kv.bytes;
     if (keptBytes <= (isStalled || isDiskLow ? LEAST_KEPT_BYTES : this.#dataBytes + KEPT_BYTES)) {
@@ -52,11 +55,11 @@ export class OpenView {
 }
 
 /**
- * LevelDB keeps everything that is removed while a view is open, also what was written after the
- * view was opened. So the member knows its views, and limits what they keep.
+ * LevelDB retains everything that is removed while a view is open, even data written after the view
+ * was opened. So the member tracks its views and limits what they retain.
  */
 export class OpenViews extends Set<OpenView> {
-  /** The last compaction whose space no view keeps. Infinity: there is no view. */
+  /** The last compaction whose space is not retained by any view. Infinity if there is no view. */
   get compaction(): number {
     return Math.min(...Array.from(this, (view) => view.compaction));
   }

@@ -5,20 +5,23 @@ import type { MemberContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
 
 const MIB = 1024 * 1024;
-/** Less garbage in the whole key space is not worth a search. */
+/** With less garbage than this in the whole key space, a search is not worthwhile. */
 const MIN_GARBAGE_BYTES = MIB;
 /**
- * A part is rewritten when this much of it is garbage. So at most three bytes are kept for each
- * that is freed.
+ * A part is rewritten when this fraction of it is garbage, so at most three bytes are rewritten for
+ * each byte that is freed.
  */
 const MIN_GARBAGE_PART = 0.25;
-/** The whole key space may have as much, unless the disk is short of space. */
+/**
+ * The key space as a whole may contain the same fraction of garbage, but no more than this fraction
+ * of the free disk space.
+ */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /** A step writes no more than the data in use, plus this much for the latest writes. */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
- * Returns the space of compacted history to the file system (docs/decisions/0019). It compares the
+ * Returns the space of compacted history to the file system (docs/decisions/0017). It compares the
  * files with the data in use, part by part, and rewrites the parts with much garbage. It stores
  * nothing, so after a restart it finds what is left.
  *
@@ -40,8 +43,8 @@ export class SpaceReclaimer {
   ) {}
 
   /**
-   * Free space, including what the current step uses and gives back at its end. Otherwise a step
-   * could raise an alarm, or stop the member.
+   * The free space, counting the space that the current step uses temporarily as free. Otherwise a
+   * step could raise an alarm or stop the member.
    */
   async freeBytes(): Promise<number> {
     const earlierStep = this.#step;
@@ -53,8 +56,9 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Returns the space of new compactions. Called periodically, so it continues when the disk had
-   * too little space, or a view kept the history. Resolves to whether the files may have changed.
+   * Reclaims the space freed by new compactions. It is called periodically, so it retries if the
+   * disk had too little space or a view retained the history. Resolves to whether the files may
+   * have changed.
    */
   async reclaim(): Promise<boolean> {
     const { kv, views } = this.keySpace;
@@ -69,8 +73,8 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Whether a pass is worth its cost. It begins by writing a table, and LevelDB then merges that
-   * with all files in which it deletes something.
+   * Whether a pass is worth its cost. A pass begins by writing a table, which LevelDB then merges
+   * with every file that the table deletes records from.
    */
   async #hasGarbage(): Promise<boolean> {
     const fileBytes = await this.keySpace.sizeBytes();

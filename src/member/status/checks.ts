@@ -1,4 +1,4 @@
-/* The checks of a cluster. They have no clock and no network. */
+/* The health checks of a cluster. They use no clock and no network. */
 import { groupBy } from '../../lib/group-by.js';
 import { formatId } from '../../lib/ids.js';
 import { ago, formatTime } from '../../lib/time-text.js';
@@ -36,11 +36,14 @@ export interface Cluster extends Reports {
   readonly hasMajority: boolean;
   readonly tolerance: number;
   readonly zones: readonly Zone[];
-  /** The voters without which the healthy ones are no majority. */
+  /** The voters that cannot stop without costing the cluster its healthy majority. */
   readonly needed: readonly Named[];
 }
 
-/** The findings that also hold if only some members were asked. The metrics ask only their own. */
+/**
+ * The findings that are valid even if only some members were asked. The metrics ask only the local
+ * member.
+ */
 export function checkReports(cluster: Reports): Finding[] {
   return [alarms, ownReports, backups].flatMap((check) => [...check(cluster)]);
 }
@@ -75,7 +78,10 @@ function* alarms({ members, reports }: Reports): Generator<Finding> {
   }
 }
 
-/** @param ids of the members with the alarm. As in etcd, they need not exist, and may be 0 */
+/**
+ * @param ids the ids of the members with the alarm. As in etcd, the members need not exist, and an
+ *   id may be 0
+ */
 export function alarmFinding(
   code: FindingCode,
   ids: readonly bigint[],
@@ -185,7 +191,10 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
   }
 }
 
-/** Without `--zone`, hosts say no more than the summary if there is one, or each has one voter. */
+/**
+ * Without `--zone`, members are grouped by host. That adds nothing to the summary if there is only
+ * one host, or if no host has more than one voter.
+ */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);
   if (tolerance < 0 || (!isShared && all.every(({ isHost }) => isHost))) return;
@@ -205,7 +214,10 @@ function* versions({ reports }: Cluster): Generator<Finding> {
   }
 }
 
-/** Addresses in discovery that belong to nobody. While a member is down, one may be its own. */
+/**
+ * Reports addresses in discovery that belong to no member. Skipped while a member is down, because
+ * such an address may belong to that member.
+ */
 function* discovery({ members, reports }: Cluster): Generator<Finding> {
   if (reports.length < members.length) return;
   for (const gap of new Set(reports.flatMap(({ status }) => status.discoveryGaps))) {
@@ -219,7 +231,7 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
   }
 }
 
-/** Its name, or its id before its first start. */
+/** The member's name, or its id if it has never started. */
 export function shownName({ id, name }: Named): string {
   return name || formatId(id);
 }

@@ -32,7 +32,7 @@ export class StatusReporter {
   describeBackups: (() => BackupStatus) | undefined;
   /** The repairs that this member is about to begin. */
   ownRepairs = 0;
-  /** When (clock, ms) each peer has last announced a repair. */
+  /** The clock reading (ms) at which each peer last announced a repair. */
   readonly announcedRepairs = new Map<bigint, number>();
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
@@ -77,11 +77,13 @@ export class StatusReporter {
     const known = withUnknown(kv().members(), memberIdsOf(configuration));
     const statuses = await Promise.all(known.map(({ id }) => this.ask(id, maxAgeMs)));
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
-    // The leader of this member comes first. After a divergence, the other side has one too.
+    // This member's own leader comes first, because after a divergence the other side has a leader
+    // too.
     const ownLeader = statuses[known.findIndex(({ id }) => id === consensus.leaderId)];
     const leader = [ownLeader, ...answers].find((status) => status?.health);
     const canCommit = (leader?.health?.tolerance ?? -1) >= 0;
-    // Otherwise only the member with the latest log is sure to get the votes of all that answer.
+    // If no leader can commit, use the configuration of the member with the latest log, because
+    // only that member is sure to get the votes of all members that answer.
     const latest = canCommit ? leader : answers.find((status) => status.voters.length > 0);
     const incoming = latest?.voters ?? configuration.voters;
     const outgoing = latest?.outgoingVoters.length ? latest.outgoingVoters : incoming;
@@ -120,7 +122,7 @@ export class StatusReporter {
 
   /**
    * The status of a member. Undefined if it does not answer within an election timeout. The leader
-   * gets another one for a health check.
+   * gets a second election timeout if it runs a health check.
    *
    * @param healthMaxAgeMs see StatusRequest in proto/raft.proto
    */
@@ -135,7 +137,10 @@ export class StatusReporter {
     return reply?.response?.case === 'status' ? reply.response.value : undefined;
   }
 
-  /** The indexes are those before the health check, so that its entry does not look like lag. */
+  /**
+   * The indexes are read before the health check, so that the check's own entry does not look like
+   * lag.
+   */
   async answer(healthMaxAgeMs: number): Promise<MemberStatus> {
     const status = this.describe();
     const isChecking = healthMaxAgeMs > 0 && status.role === 'leader';

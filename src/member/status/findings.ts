@@ -1,7 +1,7 @@
 /*
- * Everything that can be found about the health of a cluster. To add a finding, add a row here, and
- * a check to own-findings.ts if a member finds it alone, or to checks.ts if it compares members.
- * The commands, the console and the metrics then show it.
+ * All possible findings about the health of a cluster. To add a finding, add a row here, and a
+ * check to own-findings.ts if a member finds it alone, or to checks.ts if it compares members. The
+ * commands, the console and the metrics then show it.
  */
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 
@@ -91,7 +91,7 @@ const FINDINGS = {
 
 export type FindingCode = keyof typeof FINDINGS;
 
-/** @param members those that it is about */
+/** @param members the members that the finding is about */
 export function finding(
   code: FindingCode,
   message: string,

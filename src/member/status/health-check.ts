@@ -5,14 +5,15 @@ import type { RaftStatus } from '../../raft/status.js';
 import type { ClusterHealth } from '../../rpc/generated/raftkv.status.js';
 import type { MemberContext } from '../context.js';
 
-/** How often a check looks whether the members have stored its entry, in ms. */
+/** How often a check polls whether the members have stored its entry, in ms. */
 const POLL_MS = 5;
 
 /**
  * Answers questions about the health of the cluster on its leader.
  *
- * Only a write shows that a disk hangs. So the leader appends an empty entry when it is asked, and
- * its last one is too old. An idle cluster that nobody asks writes nothing.
+ * Only a write shows that a disk hangs. So the leader appends an empty entry when it is asked for
+ * the health and its last such entry is too old. An idle cluster that receives no health queries
+ * writes nothing.
  */
 export class HealthCheck {
   /** The latest empty entry, and when (clock, ms) it was appended. */
@@ -44,7 +45,8 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = memberIdsOf(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // A pause of this process looks like a failure of all others, until it reads their replies.
+      // After a pause of this process, all other members seem to have failed until it has read
+      // their replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }

@@ -13,15 +13,15 @@ import { clusterHealthOf } from './health-check.js';
 
 /** Durations of maintenance work, with the buckets of etcd's metrics. */
 export class MaintenanceMeters {
-  /** Seconds from 0.1 on. */
+  /** In seconds. The buckets start at 0.1. */
   readonly defragmentations = new Histogram(exponentialBounds(0.1, 2, 13));
-  /** From the first step of a compaction to the last. Milliseconds from 100 on. */
+  /** From the first step of a compaction to the last. In milliseconds. The buckets start at 100. */
   readonly compactions = new Histogram(exponentialBounds(100, 2, 14));
-  /** Milliseconds from 1 on. */
+  /** In milliseconds. The buckets start at 1. */
   readonly compactionSteps = new Histogram(exponentialBounds(1, 2, 13));
   #compactionBegunAt: number | null = null;
 
-  /** Observes one step of a compaction. `isOver`: it was the last one. */
+  /** Records one step of a compaction. `isOver` is true for the last step. */
   onCompactionStep(begunAt: number, endedAt: number, isOver: boolean): void {
     this.compactionSteps.observe(endedAt - begunAt);
     this.#compactionBegunAt ??= begunAt;
@@ -83,19 +83,19 @@ export function metersOf(context: MemberContext, parts: CountingParts) {
     watches: { open: watches.size, slow: watches.slowCount, sentEvents: watches.sentEvents },
     quotaBytes: maintenance.quotaBytes,
     disk: maintenance.disk,
-    /** Of keys and leases. */
+    /** The memory of keys and leases. */
     memory: maintenance.memory,
     alarms: [...maintenance.alarms(), ...maintenance.alarms(AlarmType.diverged)],
     automaticRestore: maintenance.automaticRestore,
     maintenance: maintenanceMeters,
     commandVersion: kv.commandVersion,
     isLearner: membership.isLearner,
-    /** Changes of the members that the cluster has made by itself. */
+    /** Membership changes that the cluster has made automatically. */
     automaticChanges: parts.changes.counts,
     findings: parts.reporter.findings(),
     /** Null unless this member leads. See `ClusterHealth` in proto/status.proto. */
     failureTolerance: clusterHealthOf(consensus)?.tolerance ?? null,
-    /** All members, with this one. */
+    /** All members, including this one. */
     members: kv.members().map(({ id }) => id),
     /** On the leader: how many entries each follower lags behind. */
     followers: [...consensus.followers].map(([id, { matchIndex }]) => ({

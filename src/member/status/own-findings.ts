@@ -7,7 +7,7 @@ import type { MaintenanceApi } from '../api.js';
 import { alarmFinding, type Named, shownName } from './checks.js';
 import { finding } from './findings.js';
 
-/** The memory is a problem above this part of the maximum. */
+/** Memory use above this fraction of the maximum is reported as a problem. */
 const LOW_MEMORY_PART = 0.9;
 
 export const ALARM_NAMES = {
@@ -41,9 +41,9 @@ function shedding([user, host]: Owner): Finding {
   return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
 }
 
-/** `StatusResponse.errors`. Tools of etcd call a member with such an error unhealthy. */
+/** `StatusResponse.errors`. etcd's tools report a member with such an error as unhealthy. */
 export function etcdErrors(maintenance: Maintenance): string[] {
-  // The text format of protobuf, as etcd has it.
+  // This is the protobuf text format, as in etcd.
   const alarms = maintenance.alarms().map(({ memberId, type }) => {
     return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${ALARM_NAMES[type]}`;
   });

@@ -1,4 +1,7 @@
-/* The one place that says how healthy a cluster is. Everything else shows it, or acts on it. */
+/*
+ * The only place that judges the health of a cluster. All other code shows this verdict or acts on
+ * it.
+ */
 import { groupBy } from '../../lib/group-by.js';
 import { failureDomainOf, majorityOf, toleranceOf, votersAmong } from '../../lib/voters.js';
 import type {
@@ -29,7 +32,8 @@ const isLed = ({ status }: DescribedMember) => status !== undefined && status.le
 export function judge(members: readonly DescribedMember[], wantedVoters = 0): Verdict {
   const sets = votersAmong(members);
   const voters = members.filter(({ isLearner }) => !isLearner);
-  // Beside a majority with a leader, a member without one is cut off, or of another timeline.
+  // If a majority has a leader, a member without a leader is partitioned or belongs to another
+  // timeline.
   const isPresent = toleranceOf(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
   const survivesLoss = (lost: readonly DescribedMember[]) =>
@@ -38,7 +42,8 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const tolerance = toleranceOf(sets, isHealthy);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
-  // One or two voters never survive a loss. Waiting does not help them.
+  // A cluster of one or two voters can never survive a loss, so a complete cluster gets no warning
+  // about needed voters.
   const isComplete = voters.every(isHealthy) && !isJoint;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({

@@ -11,10 +11,10 @@ import {
   type Slice,
 } from './watch.js';
 
-/** The most revisions in one notification, as in etcd. */
+/** The maximum number of revisions in one notification, as in etcd. */
 const MAX_SLICE_REVISIONS = 1000;
 
-/** The most changes that are read, and bytes that are sent, in one turn of the event loop. */
+/** The maximum number of changes read, and of bytes sent, in one turn of the event loop. */
 export const TURN_CHANGES = 1000;
 export const TURN_BYTES = 1024 * 1024;
 
@@ -28,7 +28,7 @@ export class TurnBudget {
     return this.changes <= 0 || this.bytes <= 0;
   }
 
-  /** Grows by about 1 in a turn. */
+  /** Grows by about 1 when the budget of a whole turn is spent. */
   get spentPart(): number {
     return -this.changes / TURN_CHANGES - this.bytes / TURN_BYTES;
   }
@@ -61,8 +61,8 @@ export function readSlice(
 
 /** Reads the changes of one key through its index, without reading the changes of other keys. */
 function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnBudget): Slice {
-  // At least one change, even if the budget is spent: an empty slice means that there are no more
-  // changes.
+  // Read at least one change even if the budget is spent, because an empty slice means that there
+  // are no more changes.
   const limit = Math.max(1, Math.min(MAX_SLICE_REVISIONS, budget.changes));
   const { changes, isAll } = log.of(watch.request.key, watch.next, limit, budget.bytes);
   const events: SharedEvent[] = [];
@@ -97,7 +97,7 @@ function readRange(
     const wasKnown = recent.has(revision);
     const all = recent.at(log, revision);
     const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
-    // It takes up to a turn to find out that a revision is large.
+    // Finding out that a revision is large can take a whole turn.
     budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
     if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
       return revision === watch.next ? null : { events, through: revision - 1 };
@@ -114,8 +114,8 @@ function readRange(
 }
 
 /**
- * Runs as long as the member: sends events from history to unsynced watches, a few in each turn of
- * the event loop.
+ * Runs until the member stops, and sends events from history to unsynced watches, a few in each
+ * turn of the event loop.
  */
 export async function runWatchCatchUp(
   { scheduler, consensus }: MemberContext,

@@ -1,21 +1,22 @@
 import type { ChangeLog } from '../../kv/change-log.js';
 import type { HubWatch } from './watch.js';
 
-/** The longest time that a watch holds history, and the longest while its client reads nothing. */
+/** How long a watch may hold history in total, and how long while its client reads nothing. */
 const MAX_HOLD_MS = 300_000;
 const MAX_STALLED_MS = 30_000;
 
 interface Hold {
   readonly log: ChangeLog;
-  /** When (clock, ms) it began. */
+  /** The clock reading (ms) at which the hold began. */
   readonly begunAt: number;
   /** The first check after the watch has become slow. */
   idleSince: number;
 }
 
 /**
- * A watch that was up to date reads a large revision from history. That is no fault of its client,
- * so compactions must not take events or previous values from it until it is synced again.
+ * Protects history for watches that were up to date and must now read a large revision from
+ * history. Their clients are not at fault, so compactions must not remove the events or previous
+ * values that such a watch needs until it is synced again.
  */
 export class HeldHistory {
   readonly #holds = new Map<HubWatch, Hold>();
@@ -43,7 +44,10 @@ export class HeldHistory {
     for (const watch of this.#holds.keys()) this.release(watch);
   }
 
-  /** Called periodically. The watches go on, and end if their history is compacted. */
+  /**
+   * Releases holds that have lasted too long. Called periodically. The watches continue, and end if
+   * their history is compacted.
+   */
   expire(now: number): void {
     for (const [watch, hold] of this.#holds) {
       hold.idleSince = watch.state === 'slow' ? Math.min(hold.idleSince, now) : Infinity;

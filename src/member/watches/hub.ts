@@ -22,10 +22,10 @@ import {
 } from './watch.js';
 import { WatchIndex } from './watch-index.js';
 
-/** The clock is read once for this many watches or changes, because that path is hot. */
+/** The clock is read only once per this many watches or changes, because this is a hot path. */
 const STEPS_PER_CLOCK_READING = 8;
 
-/** What watches read of the state machine. */
+/** The parts of the state machine that watches read. */
 type WatchedKeys = Pick<KvStateMachine, 'revision' | 'compactRevision' | 'changes'>;
 
 export interface HubOptions {
@@ -61,12 +61,12 @@ export class WatchHub {
   readonly #recent: RecentEvents;
   readonly #large: LargeRevisions;
   readonly #held = new HeldHistory();
-  /** Notifies the synced watches of `revision`; null: that is done. */
+  /** The steps that notify the synced watches of `revision`, or null when that is done. */
   #notifying: Steps<void> | null = null;
   readonly #slice: Slice;
   #steps = 0;
   #isClosed = false;
-  /** The number of watches that are not over. */
+  /** The number of watches that have not ended. */
   size = 0;
   /** Events that listeners have taken, counted once per watch. */
   sentEvents = 0;
@@ -303,7 +303,8 @@ export class WatchHub {
       }
       return;
     }
-    // Only the first and the last event of a group are kept: each may match all events.
+    // Only the positions of a group's first and last event are kept, because every group may match
+    // all events.
     const spans = new Map<WatchGroup, { readonly first: number; last: number }>();
     for (const [place, { key, isDelete }] of events.entries()) {
       for (const group of this.#synced.groupsOf(key, isDelete)) {
@@ -325,7 +326,7 @@ export class WatchHub {
   *#notifyGroup(group: WatchGroup, events: readonly SharedEvent[], revision: number): Steps<void> {
     let isLarge: boolean | undefined;
     for (const watch of group.watches) {
-      // Otherwise it starts at a later revision, or has become synced meanwhile.
+      // Skip a watch that starts at a later revision, or that has become synced in the meantime.
       if (revision >= watch.next) {
         if (watch.request.prevKv && (isLarge ??= hasLargePrevKvs(events))) {
           this.#unsync(watch, revision);
@@ -339,7 +340,7 @@ export class WatchHub {
     }
   }
 
-  /** The watches that a large revision concerns read it from history. The others stay synced. */
+  /** Watches that match a large revision read it from history. The others stay synced. */
   *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
     const seen = new Set<WatchGroup>();
     for (const { key, isDelete } of log.at(revision)) {

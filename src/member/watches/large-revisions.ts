@@ -13,7 +13,7 @@ export interface PartReceiver {
    * @param nextSub the change with which the next part begins; null: this is the last part
    */
   deliver(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void;
-  /** Takes a watch back, which continues where it is. */
+  /** Returns a watch to the hub, where it continues from its current position. */
   giveBack(watch: HubWatch): void;
   /** The history that is held for a watch, if any. */
   heldLogOf(watch: HubWatch): ChangeLog | undefined;
@@ -23,7 +23,7 @@ export interface PartReceiver {
  * Sends revisions that are too large for one turn of the event loop, in parts. One part is in
  * memory at a time, however many watches wait. Watches that need the same events form a party, for
  * which they are read and encoded once. Parties are served one after the other. A watch whose
- * reader is slow leaves its party, so it delays no other.
+ * reader is slow leaves its party, so it does not delay the others.
  */
 export class LargeRevisions {
   /** In the order in which they are served. */
@@ -32,7 +32,7 @@ export class LargeRevisions {
     null;
   readonly #budget = new StepBudget(0);
 
-  /** @param turnChanges the most changes that are read in a turn, and the most events of a part */
+  /** @param turnChanges the maximum number of changes read in a turn, and of events in a part */
   constructor(
     private readonly receiver: PartReceiver,
     private readonly turnChanges: number,

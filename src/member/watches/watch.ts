@@ -4,7 +4,9 @@ import { encodeEvent } from '../../kv/wire/watch.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
 
-/** Estimated memory of a watch besides its keys, with what the gRPC service keeps for it. */
+/**
+ * Estimated memory of a watch apart from its keys, including what the gRPC service keeps for it.
+ */
 export const WATCH_BYTES = 2000;
 
 /**
@@ -42,7 +44,9 @@ interface WatchOwner {
 /** A watch with its state. Only the WatchHub changes it. */
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
-  /** If the watch has received parts of the revision `next`: the change that follows. */
+  /**
+   * If the watch has received some parts of revision `next`, the position of the next change in it.
+   */
   nextSub = 0;
   /** Set by the WatchIndex while the watch is synced. */
   group: WatchGroup | null = null;
@@ -134,15 +138,15 @@ export class SharedEvent implements KeyChange {
     return EVENT_BYTES + (withPrevKv ? this.encoded(true).length : this.change.kv.length);
   }
 
-  /** About the size of the previous value, which need not be read for this. */
+  /** The approximate size of the previous value, found without reading the value. */
   get prevKvBytes(): number {
     return (this.#prevKvBytes ??= this.log.bytesBefore(this.change.key, this.change.revision));
   }
 
   encoded(withPrevKv: boolean): Buffer {
     if (!withPrevKv || this.change.isCreation) return (this.#plain ??= this.#encode(null));
-    // A previous value that is compacted by now must not be returned, even if it is cached: the
-    // result would depend on earlier calls.
+    // A previous value that is compacted by now must not be returned, even if it is cached, because
+    // the result would then depend on earlier calls.
     if (!this.log.reachesBefore(this.change.revision)) return this.encoded(false);
     if (this.#withPrevKv === null) {
       this.#withPrevKv = this.#encodeWithPrevKv();
@@ -161,7 +165,7 @@ export class SharedEvent implements KeyChange {
   }
 }
 
-/** A revision whose changes, or whose previous values, have more bytes is sent in parts. */
+/** A revision is sent in parts if its changes or its previous values exceed this many bytes. */
 const LARGE_REVISION_BYTES = 4 * 1024 * 1024;
 
 /** Whether the previous values of these events are too large to be read at once. */
@@ -192,8 +196,9 @@ interface Revision {
 
 /**
  * Caches the events of the revisions that were read last. Watches that fell behind together catch
- * up together, so each event is read and encoded once for all of them. The hub empties it when they
- * have caught up: an event is a view, which can keep much more memory than its own size.
+ * up together, so each event is read and encoded once for all of them. The hub empties the cache
+ * when they have caught up, because an event is a view into a buffer and can retain much more
+ * memory than its own size.
  */
 export class RecentEvents {
   readonly #revisions = new SeededMap<number, Revision>();
@@ -231,7 +236,7 @@ export class RecentEvents {
     return events;
   }
 
-  /** Spares unsynced watches the read that would show it. */
+  /** Saves unsynced watches from reading the revision only to find that it is large. */
   markAsLarge(revision: number): void {
     this.#keep(revision, { events: null, bytes: EVENT_BYTES, isKept: true });
   }

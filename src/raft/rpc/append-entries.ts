@@ -27,14 +27,14 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
     const prevLogIndex = progress.nextIndex - 1;
     const prevLogTerm = raft.log.termAt(prevLogIndex);
     if (prevLogTerm === null) {
-      // The entries that the peer needs were compacted. If it is down, its next reply to a
-      // heartbeat leads here again.
+      // The entries that the peer needs were compacted. If the peer is down, this code runs again
+      // after its next reply to a heartbeat.
       if (isResponding(raft, progress)) beginSnapshot(raft, peer, progress);
       return;
     }
     const entries = raft.log.slice(progress.nextIndex, raft.options.maxAppendBytes);
     progress.inflight++;
-    // Assumes that the message arrives.
+    // Optimistically assume that the message arrives.
     if (progress.mode === 'replicate') progress.nextIndex += entries.length;
     send(raft, peer, progress, prevLogIndex, prevLogTerm, entries);
   }
@@ -54,13 +54,15 @@ export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   send(raft, peer, progress, term === null ? 0 : progress.matchIndex, term ?? 0, []);
 }
 
-/** How long a new commit index waits for entries with which it can be sent, in ms. */
+/**
+ * How long (ms) the leader delays a new commit index so that it can be sent along with new entries.
+ */
 const COMMIT_DELAY_MS = 10;
 
 /**
- * Sends the commit index to a peer that lacks it: at once if a request or a watch of that peer
- * waits for it. Otherwise it travels with the next entries, if they follow soon. The same message
- * carries the index for the follower commit.
+ * Sends the commit index to a peer that lacks it. If a request or a watch on that peer is waiting,
+ * the index is sent at once. Otherwise it is sent with the next entries, or alone after a short
+ * delay. The same message carries the index for the follower commit.
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (needsCommitIndex(raft, peer, progress)) {
@@ -137,7 +139,7 @@ async function appendEntriesTo(
   const reply = await raft.ports.transport.appendEntries(peer, args);
   if (raft.stopped) return;
   if (args.entries.length > 0) progress.inflight--;
-  // Such a peer counts as one that does not reply.
+  // A diverged peer is treated as if it had not replied.
   if (reply?.hasDiverged) return raft.ports.onDivergence?.(peer);
   if (reply?.term === args.term) progress.acceptedAt = Math.max(progress.acceptedAt, sentAt);
   if (reply) onAppendEntriesReply(raft, peer, args, reply, acknowledged);
@@ -145,10 +147,10 @@ async function appendEntriesTo(
 }
 
 /**
- * The rules for leaders of Figure 2. `args` is the request of this reply: the leader's state may
- * have changed since.
+ * Implements the rules for leaders in Figure 2. `args` is the request that this reply answers. The
+ * leader's state may have changed since it was sent.
  *
- * @param acknowledged the matchIndex of the peer when the request was sent
+ * @param acknowledged the peer's matchIndex when the request was sent
  */
 function onAppendEntriesReply(
   raft: Raft,
@@ -159,12 +161,12 @@ function onAppendEntriesReply(
 ): void {
   if (isHigherTermOfRemovedPeer(raft, peer, reply.term)) return;
   if (raft.observeTerm(reply.term)) return; // this member is a follower now
-  // The reply is late.
+  // Ignore a stale reply.
   if (raft.role !== 'leader' || raft.currentTerm !== args.term || reply.term !== args.term) return;
   const progress = raft.progress.get(peer);
   if (!progress) return;
   if (hasForgottenCommit(raft, reply.commitIndex)) {
-    // The next leader either has these entries, or the peer rejects it.
+    // Either the next leader has these entries, or the peer will reject that leader.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -188,7 +190,7 @@ function onAppendEntriesReply(
       onLostEntries(raft, peer, progress, acknowledged);
     }
     if (!reply.needsSnapshot) onMismatch(raft, progress, args, reply);
-    // Otherwise late: it has installed one since.
+    // If matchIndex is not 0, the reply is stale because the peer has since installed a snapshot.
     else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
@@ -207,8 +209,8 @@ function knowsItsRemoval(
 
 /**
  * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A late
- * message cannot cause this: within a term the leader's log only grows, and a follower never
- * deletes entries that match it.
+ * message cannot cause this, because the leader's log only grows within a term, and a follower
+ * never deletes entries that match it.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -220,8 +222,8 @@ function lacksAcknowledged(
 }
 
 /**
- * The peer's acknowledgements do not count any more. The leader searches again for the point where
- * the logs match, and sends the entries after it.
+ * Discards the peer's earlier acknowledgements. The leader searches again for the point where the
+ * logs match, and resends the entries after it.
  */
 function onLostEntries(
   raft: Raft,
@@ -229,7 +231,7 @@ function onLostEntries(
   progress: Progress,
   acknowledged: LogIndex,
 ): void {
-  if (progress.matchIndex < acknowledged) return; // an earlier reply has shown it
+  if (progress.matchIndex < acknowledged) return; // an earlier reply already revealed the loss
   raft.ports.logger.error(
     { peer: formatId(peer), acknowledgedIndex: acknowledged },
     'the disk of a peer has lost log entries that it had acknowledged; sending them again',
@@ -285,10 +287,10 @@ function onMismatch(
 ): void {
   if (progress.mode === 'snapshot') return;
   if (args.prevLogIndex <= progress.matchIndex) {
-    sendAgain(progress, args); // late: the logs are known to match there
+    sendAgain(progress, args); // a stale reply, because the logs are known to match there
     return;
   }
-  // late: another index is probed now.
+  // The reply is stale if the leader is now probing a different index.
   if (progress.mode === 'probe' && progress.nextIndex !== args.prevLogIndex + 1) return;
   const shared = raft.log.lastIndexWithTermAtMost(
     Math.min(reply.hintIndex, args.prevLogIndex - 1),
@@ -309,13 +311,13 @@ function onAppendEntriesLost(
   if (raft.progress.get(peer) === progress) sendAgain(progress, args);
 }
 
-/** The entries of `args` may not have been stored: continue after matchIndex. */
+/** Resumes sending after matchIndex, because the entries of `args` may not have been stored. */
 function sendAgain(progress: Progress, args: AppendEntriesArgs): void {
   const isStored = args.prevLogIndex + args.entries.length <= progress.matchIndex;
   if (progress.mode === 'replicate' && !isStored) progress.backToProbe(progress.matchIndex + 1);
 }
 
-/** The peer has accepted this leader after the round began (thesis 6.4). */
+/** Records that the peer accepted this leader after `round` began (thesis 6.4). */
 function confirmRound(raft: Raft, progress: Progress, round: number): void {
   if (round <= progress.ackedRound) return;
   progress.ackedRound = round;
@@ -336,7 +338,7 @@ export async function answerAppendEntries(
   raft: Raft,
   args: AppendEntriesArgs,
 ): Promise<AppendEntriesReply | null> {
-  // Without a reply, the leader soon sends no more entries.
+  // Delaying the reply applies backpressure: the leader soon stops sending entries.
   while (args.entries.length > 0 && raft.isApplyingTooSlowly && !raft.stopped) {
     await raft.applied.wait();
   }
@@ -349,11 +351,11 @@ export async function answerAppendEntries(
   const decision = raft.guard(() => handleAppendEntries(raft, args));
   if (!decision) return null;
   await decision.saved;
-  // In a later term the acknowledged entries may have been replaced.
+  // If the term has changed, the acknowledged entries may have been replaced, so send no reply.
   return raft.stopped || raft.currentTerm !== decision.reply.term ? null : decision.reply;
 }
 
-/** The log of a leader of an earlier term may lack committed entries, so it is not compared. */
+/** A leader from an earlier term may lack committed entries, so its log is not compared. */
 function hasDivergedFrom(raft: Raft, args: AppendEntriesArgs): boolean {
   if (args.term < raft.currentTerm) return false;
   const inHistory = args.logSummary ? findDivergence(raft, args.logSummary) : null;
@@ -371,8 +373,8 @@ function wouldAppend(raft: Raft, args: AppendEntriesArgs): boolean {
 }
 
 /**
- * The AppendEntries box of Figure 2. Null: there is no reply. `saved` settles when the reply may be
- * sent.
+ * Implements the AppendEntries box of Figure 2. Returns null to send no reply. `saved` settles when
+ * the reply may be sent.
  */
 export function handleAppendEntries(
   raft: Raft,
@@ -428,7 +430,7 @@ function handleWhileInstalling(
   args: AppendEntriesArgs,
 ): { readonly reply: AppendEntriesReply; readonly saved: Promise<void> | null } | null {
   if (args.entries.length > 0) return null;
-  // Nothing that it has acknowledged is lost.
+  // These hints tell the leader that no acknowledged entry was lost.
   const reply = rejection(raft, args.prevLogIndex, args.prevLogTerm);
   return { reply, saved: raft.disk.untilHardStateSaved() };
 }
@@ -461,7 +463,7 @@ function findMismatch(
   args: AppendEntriesArgs,
 ): { readonly index: LogIndex; readonly term: number } | null {
   const { log } = raft;
-  // It is committed, and hasDivergedFrom has found no difference.
+  // The entry at prevLogIndex is committed, and hasDivergedFrom has found no difference.
   if (args.prevLogIndex <= log.marker.index) return null;
   if (log.termAt(args.prevLogIndex) === args.prevLogTerm) return null;
   const index = log.lastIndexWithTermAtMost(args.prevLogIndex, args.prevLogTerm);
@@ -469,8 +471,8 @@ function findMismatch(
 }
 
 /**
- * Appends new entries. Deletes only from the first conflicting entry on: a late message must not
- * undo a later one.
+ * Appends new entries. Deletes existing entries only from the first conflict on, because a delayed
+ * message must not undo a newer one.
  */
 function appendNew(raft: Raft, entries: readonly LogEntry[]): void {
   const { log } = raft;

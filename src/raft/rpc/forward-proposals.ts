@@ -33,8 +33,8 @@ function takeBatch(
 }
 
 /**
- * Sender: one task per RPC. When the term ends before the reply, the outcome is unknown: the
- * leader may be frozen, and the log of the next one shows whether it has appended the proposals.
+ * Sender: one task per RPC. If the term ends before the reply arrives, the outcome is unknown. The
+ * leader may be frozen, and only the next leader's log shows whether the proposals were appended.
  */
 async function forwardProposalsTo(
   raft: Raft,
@@ -82,8 +82,8 @@ export async function answerForwardProposals(
 }
 
 /**
- * Appends all proposals or none, and only in the term of the message: after that term the origin
- * may send them to the next leader.
+ * Appends all proposals or none. They are appended only in the term of the message, because after
+ * that term the origin may send them to the next leader.
  */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;

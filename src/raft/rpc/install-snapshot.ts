@@ -26,8 +26,8 @@ const MAX_UNANSWERED_CHUNKS = 20;
 const TIMEOUTS_UNTIL_DOWN = 3;
 
 /**
- * Only a peer that responds gets a snapshot, because an open snapshot keeps removed data on the
- * leader's disk.
+ * Only a peer that responds is sent a snapshot, because an open snapshot prevents the leader from
+ * freeing the disk space of deleted data.
  */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
@@ -65,7 +65,7 @@ export async function sendSnapshotTo(
     { peer: formatId(peer), index: snapshot.marker.index, installed },
     'snapshot transfer ended',
   );
-  // The next transfer may fail for the same reason, so wait.
+  // Back off, because the next transfer may fail for the same reason.
   if (!installed && isCurrent(raft, peer, progress, term)) {
     await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
   }
@@ -75,7 +75,7 @@ export async function sendSnapshotTo(
   raft.scheduleTurn();
 }
 
-/** Still the leader that began the transfer, in the same term. */
+/** Whether this member is still the leader, in the term in which it began the transfer. */
 function isCurrent(raft: Raft, peer: MemberId, progress: Progress, term: number): boolean {
   return (
     !raft.stopped &&
@@ -116,7 +116,7 @@ async function sendChunks(
       progress.lostAt = raft.ports.clock.now();
       if (!isResponding(raft, progress)) return false;
       unansweredChunks++;
-      // The connection to the peer may open again.
+      // Give the connection to the peer time to reopen.
       await raft.ports.clock.sleep(raft.options.electionTimeoutMs);
       continue;
     }
@@ -160,8 +160,8 @@ export async function answerInstallSnapshot(
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
-  // Committed entries need not be on this member's disk yet, and the leader never sends them again
-  // after this reply.
+  // Wait for the disk, because committed entries may not be stored here yet, and the leader never
+  // resends them after this reply.
   await (reply?.installed
     ? raft.disk.untilSaved(args.snapshot.index)
     : raft.disk.untilHardStateSaved());
@@ -169,8 +169,8 @@ export async function answerInstallSnapshot(
 }
 
 /**
- * The reply, or `write` when this is the next chunk. After `ignore` there is no reply, and the
- * leader aborts the transfer.
+ * Returns the reply, `write` if this is the next expected chunk, or `ignore`. After `ignore` no
+ * reply is sent, and the leader aborts the transfer.
  */
 function handleInstallSnapshot(
   raft: Raft,
@@ -218,7 +218,7 @@ async function writeChunk(raft: Raft, args: InstallSnapshotArgs): Promise<void> 
     if (transfer === null) return;
     const isWritten = await writeTo(raft, transfer, args);
     if (!isWritten || !args.done) return;
-    // Until the snapshot is installed, a repeated last chunk gets the reply that this chunk is
+    // Until the snapshot is installed, a repeat of the last chunk is answered as if that chunk were
     // still being written.
     await install(raft, transfer);
     raft.incomingTransfer = null;

@@ -7,10 +7,10 @@ import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entr
 
 /**
  * Leader: begins a confirmation round for the waiting reads. Until the leader has committed an
- * entry of its own term (§8), they stay in the waiting, which ends them at their deadline.
+ * entry of its own term (§8), the reads stay in `raft.waiting`, which fails them at their deadline.
  */
 export function beginReadRound(raft: Raft): void {
-  // A member whose reply was missing may have been removed.
+  // Check the open rounds again, because a member whose reply was missing may have been removed.
   if (raft.readRounds.areUnderWay) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
   const reads = raft.waiting.takeReads(MAX_READS_PER_ROUND);
@@ -18,7 +18,8 @@ export function beginReadRound(raft: Raft): void {
   raft.readRounds.begin(raft.readIndex, confirmOrWaitOn(raft, reads));
   for (const peer of raft.peers) sendHeartbeatTo(raft, peer);
   raft.readRounds.confirm(confirmedRound(raft)); // a single voter confirms itself
-  // More reads may wait, and a single voter gets no reply that would begin their round.
+  // More reads may be waiting. Schedule their round here, because a single voter receives no reply
+  // that would trigger it.
   if (reads.length === MAX_READS_PER_ROUND) raft.scheduleTurn();
 }
 
@@ -36,8 +37,8 @@ function confirm(raft: Raft, reads: readonly WaitingRead[], readIndex: LogIndex)
 }
 
 /**
- * Follower: one request to the leader serves all waiting reads. While too many have no reply,
- * further reads wait for the next one.
+ * Follower: sends one request to the leader for all waiting reads. While too many requests are in
+ * flight, new reads wait for the next request.
  */
 export function requestReadIndex(raft: Raft, leader: MemberId): void {
   if (raft.openReadIndexRequests >= MAX_READ_ROUNDS) return;
@@ -46,7 +47,7 @@ export function requestReadIndex(raft: Raft, leader: MemberId): void {
 }
 
 /**
- * Sender: one task per RPC. The reply is valid only for reads that waited before the request was
+ * Sender: one task per RPC. The reply is valid only for reads that arrived before the request was
  * sent.
  */
 async function readIndexFrom(
@@ -65,13 +66,15 @@ async function readIndexFrom(
     return;
   }
   for (const read of reads) raft.waiting.addRead(read);
-  // The leader of a later term is asked at once.
+  // If the term has changed, ask the new leader at once. Otherwise back off.
   if (raft.currentTerm > args.term) raft.scheduleTurn();
   else raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   if (raft.stopped) raft.waiting.failAll();
 }
 
-/** Receiver: replies when a majority has confirmed this leader, or could not. */
+/**
+ * Receiver: replies when a majority has confirmed this leader, or when the confirmation has failed.
+ */
 export async function answerReadIndex(
   raft: Raft,
   args: ReadIndexArgs,
@@ -103,9 +106,10 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
 }
 
 /**
- * Whether a request of `origin` in this term needs no confirmation round. The origin sent it after
- * its reads had begun, and was still in this term then, as this leader is now. If these two are a
- * majority, as among three voters, no later term had a leader when the reads began.
+ * Whether a request from `origin` in this term needs no confirmation round. The origin sent the
+ * request after its reads had begun, and was still in this term at that time. This leader is still
+ * in this term now. If these two members form a majority, as among three voters, no later term can
+ * have had a leader when the reads began.
  */
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
   return raft.hasCommittedInTerm() && isMajorityWith(raft, origin);

@@ -16,8 +16,8 @@ export function startElection(raft: Raft, leadershipTransfer = false): void {
 }
 
 /**
- * Begins a new term. The member counts its own vote and asks the others when term and vote are on
- * disk.
+ * Begins a new term. Once term and vote are on disk, the member counts its own vote and requests
+ * votes from the others.
  */
 function campaign(raft: Raft, leadershipTransfer: boolean): void {
   raft.becomeCandidate();
@@ -101,15 +101,15 @@ export async function answerRequestVote(
 }
 
 /**
- * The RequestVote box of Figure 2, with pre-vote (thesis 9.6). Ignores candidates while there is a
- * working leader (thesis 4.2.3).
+ * Implements the RequestVote box of Figure 2, with pre-vote (thesis 9.6). Ignores candidates while
+ * there is a working leader (thesis 4.2.3).
  *
- * The configuration of this member does not matter (thesis 4.1): the candidate counts the votes of
- * the members in its own. So a member that has joined votes before it has its first snapshot, and
- * the cluster may need that vote for a majority. It is a voter with an empty log: it has
- * acknowledged nothing, and has not voted before, because each member that is added gets a new id.
- * Candidates whose log lacks committed entries are rejected by the voters that have them, which
- * every majority contains.
+ * This member's configuration does not matter (thesis 4.1), because the candidate counts votes
+ * according to its own configuration. A member that has just joined therefore votes before it has
+ * its first snapshot, and the cluster may need that vote for a majority. Such a member is simply a
+ * voter with an empty log. It has acknowledged nothing, and it cannot have voted before, because
+ * each added member gets a new id. A candidate that lacks committed entries is still rejected,
+ * because every majority includes a voter that has them.
  */
 function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply {
   const refusal = () => ({ term: raft.currentTerm, voteGranted: false });
@@ -118,13 +118,14 @@ function handleRequestVote(raft: Raft, args: RequestVoteArgs): RequestVoteReply 
     return refusal();
   }
   if (args.preVote) {
-    // A pre-vote changes neither term nor vote nor election timeout.
+    // A pre-vote does not change the term, the vote or the election timeout.
     const couldVote =
       args.term > raft.currentTerm || raft.votedFor === null || raft.votedFor === args.candidateId;
     return { term: raft.currentTerm, voteGranted: couldVote && isElectable(raft, args) };
   }
   raft.observeTerm(args.term);
-  // When this term has a leader, the request is late: no other member can be elected in it.
+  // If this term already has a leader, the request is stale, because no other member can be elected
+  // in that term.
   const isFree =
     raft.votedFor === args.candidateId || (raft.votedFor === null && raft.leaderId === null);
   if (!isFree || !isElectable(raft, args)) return refusal();

@@ -34,8 +34,9 @@ export function transferLeadership(
 }
 
 /**
- * The voter that has most of the log, and among equals the one that replied last. Null without
- * another voter, or when this member is not the leader. Never one that is about to lose its vote.
+ * Returns the voter with the highest matchIndex, and among equals the one that replied most
+ * recently. It never returns a voter that is about to lose its vote. Returns null if there is no
+ * other voter, or if this member is not the leader.
  *
  * @param isCandidate which voters to consider
  */
@@ -59,8 +60,8 @@ function isBetter(a: Progress, b: Progress): boolean {
 }
 
 /**
- * This leader cannot apply entries, so its clients get no responses. Called again until another
- * member leads.
+ * Transfers leadership because this leader cannot apply entries, so its clients get no responses.
+ * Called repeatedly until another member is the leader.
  */
 export function transferToBestPeer(
   raft: Raft,
@@ -91,7 +92,10 @@ export function continueTransfer(raft: Raft): void {
   sendTimeoutNow(raft, underWay.target);
 }
 
-/** The peer starts an election at once. The voters accept it although there is a working leader. */
+/**
+ * Asks the peer to start an election at once. The voters take part in that election even though
+ * there is a working leader.
+ */
 export function sendTimeoutNow(raft: Raft, peer: MemberId): void {
   const args = { term: raft.currentTerm, leaderId: raft.id };
   raft.spawn(() => timeoutNowTo(raft, peer, args));

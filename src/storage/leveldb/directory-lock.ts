@@ -4,17 +4,17 @@ import { Level } from 'level';
 import { DirectoryLockedError } from '../errors.js';
 import { storageFailure } from './level-database.js';
 
-/** The name of the lock in its directory. It stays there. */
+/** The name of the lock inside the locked directory. Unlocking does not remove it. */
 export const LOCK_NAME = 'lock';
 
 /**
- * Locks an existing directory, until the returned function is called or the thread ends. Node.js
- * cannot lock files, so this opens empty LevelDBs. The locks of the other databases come too late:
- * files are changed before they are opened.
+ * Locks an existing directory until the returned function is called or the thread ends. Node.js
+ * cannot lock files, so this opens empty LevelDB databases instead. The locks of the real databases
+ * are not enough, because their files are changed before they are opened.
  *
- * When LevelDB refuses a second attempt of a process, it releases the lock that the operating
- * system holds for the first. So there are two databases: the threads of a process share the one
- * that keeps other processes out, and the other one keeps threads apart.
+ * When LevelDB refuses a second attempt to lock from the same process, it releases the operating
+ * system's lock for the first attempt. Two databases are therefore needed. The first is shared by
+ * all threads of a process and keeps other processes out. The second keeps other threads out.
  *
  * @throws DirectoryLockedError
  */
@@ -43,8 +43,9 @@ async function openLock(
   try {
     await level.open().catch(async (thrown: unknown) => {
       if (storageFailure(directory, 'opened', thrown) instanceof DirectoryLockedError) throw thrown;
-      // The database is incomplete after a power failure. LOCK remains, because another process may
-      // have locked it by now, and so do the directories of other locks.
+      // The database is incomplete after a power failure, so its files are removed. LOCK is kept
+      // because another process may have locked it by now. The directories of other locks are kept
+      // too.
       for (const entry of await readdir(path, { withFileTypes: true })) {
         if (entry.isFile() && entry.name !== 'LOCK') await rm(join(path, entry.name));
       }

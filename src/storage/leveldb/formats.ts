@@ -58,8 +58,8 @@ export interface TableBounds {
 }
 
 /**
- * The tables by their numbers, and the number of the oldest write-ahead log. Null: the MANIFEST is
- * damaged.
+ * Returns the tables by number, and the number of the oldest write-ahead log. Returns null if the
+ * MANIFEST is damaged.
  */
 export function usedFiles(
   manifest: Buffer,
@@ -95,14 +95,15 @@ export function usedFiles(
 }
 
 /**
- * Whether the blocks of a table can be parsed, and its keys ascend within `bounds`. Otherwise
- * LevelDB can abort the process, because it does not compare the checksums of blocks. Neither does
- * this function: records have their own, and a damaged value of a deleted record does no harm.
+ * Whether the blocks of a table can be parsed and its keys ascend within `bounds`. A table that
+ * fails this check can make LevelDB abort the process, because LevelDB does not verify block
+ * checksums. This function does not verify them either, because records have their own checksums
+ * and a damaged value in a deleted record does no harm.
  */
 export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
   try {
     const footer = new Cursor(table.subarray(-FOOTER_BYTES));
-    readHandle(footer); // that of the filters
+    readHandle(footer); // skips the handle of the filters
     let expectedOffset = 0;
     let last: Buffer | null = null;
     for (const { value } of entriesOf(table, readHandle(footer))) {
@@ -138,8 +139,9 @@ function readHandle(cursor: Cursor): BlockHandle {
 }
 
 /**
- * A block has entries, the offsets of those at which a search can start, and the number of these
- * offsets. The other entries share the beginning of their key with the one before.
+ * A block consists of its entries, the offsets of the restart points (entries at which a search can
+ * start), and the number of restart points. Every other entry shares a key prefix with the previous
+ * entry.
  *
  * @throws RangeError if the block is malformed
  */
@@ -147,7 +149,7 @@ function* entriesOf(
   table: Buffer,
   { offset, size }: BlockHandle,
 ): Iterable<{ readonly key: Buffer; readonly value: Buffer }> {
-  // Members compress nothing, but tools for LevelDB do.
+  // Compressed blocks are skipped. Members never compress, but other LevelDB tools do.
   if (table.readUInt8(offset + size) !== UNCOMPRESSED) return;
   const block = table.subarray(offset, offset + size);
   const countAt = size - 4;

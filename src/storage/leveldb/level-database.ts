@@ -20,7 +20,9 @@ const PAGE_BYTES = MIB;
 /** No record has this key, and all others come after it. */
 const FIRST_KEY = Buffer.of(0x00);
 
-/** More operations or bytes are added to a batch in several turns of the event loop. */
+/**
+ * A batch with more operations or bytes than this is built over several turns of the event loop.
+ */
 const OPERATIONS_PER_TURN = 1000;
 const BYTES_PER_TURN = 4 * MIB;
 
@@ -30,26 +32,26 @@ const MERGE_BYTES = 32 * MIB;
 const TOP_LEVELS = /^ +[01] +\d+ +(\d+) /gm;
 
 /**
- * After a change this recent, another one could have the same modification time, because of the
+ * Two changes within this many milliseconds can have the same modification time, because of the
  * resolution of the file system's clock.
  */
 const CLOCK_TICK_MS = 20;
 
 /**
  * An open LevelDB. Writes one batch at a time, in the order of the calls, and syncs each
- * (docs/decisions/0001).
+ * (docs/decisions/0003).
  */
 export class LevelDatabase implements Database {
   readonly #location: string;
-  /** Settles when all writes have ended. Null: none is under way. */
+  /** Settles when all writes have ended. Null if no write is in flight. */
   #lastWrite: Promise<void> | null = null;
   #failure: Error | null = null;
   /** Modification time of the directory at the last sync of its file names. */
   #syncedChangeMs = 0;
 
   /**
-   * @param isSynced false with `--unsafe-no-fsync`: then a power failure can lose writes, but a
-   *   crash of the process cannot
+   * @param isSynced false with `--unsafe-no-fsync`, in which case a power failure can lose writes,
+   *   but a crash of the process cannot
    */
   constructor(
     private readonly level: BufferLevel,
@@ -75,7 +77,7 @@ export class LevelDatabase implements Database {
     const end = (): void => {
       if (this.#lastWrite === ended) this.#lastWrite = null;
     };
-    const ended = write.then(end, end); // the caller has the error; the next write meets #failure
+    const ended = write.then(end, end); // the caller gets the error; later writes throw #failure
     this.#lastWrite = ended;
     return write;
   }
@@ -100,9 +102,9 @@ export class LevelDatabase implements Database {
 
   /**
    * LevelDB rewrites a table only to merge it with newer data from the level above. It never
-   * rewrites the last level alone, even if that contains deleted data. So this writes a small table
-   * above the range, which deletes its two bounds. The view keeps LevelDB from dropping these
-   * deletions before they have reached the last level.
+   * rewrites the last level alone, even if that contains deleted data. This method therefore writes
+   * a small table above the range, with deletions of the range's two bounds. The view keeps LevelDB
+   * from dropping these deletions before they have reached the last level.
    */
   async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
@@ -181,7 +183,7 @@ export class LevelDatabase implements Database {
   }
 
   async #syncNames(changeMs: number): Promise<void> {
-    // After a recent change the next write syncs again.
+    // If the change is too recent to trust its modification time, the next write syncs again.
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
     await syncFile(this.#location);
   }
@@ -205,7 +207,7 @@ class LevelView implements DatabaseView {
     for (let page = await this.#page({ gte, lt }); page.length > 0;) {
       // Another thread reads the next page while the caller works on this one.
       const next = this.#page({ gt: page.at(-1)![0], lt });
-      next.catch(() => undefined); // the caller may stop before it
+      next.catch(() => undefined); // the caller may stop before awaiting it
       yield page;
       page = await next;
     }
@@ -250,8 +252,8 @@ export function storageFailure(
     errorCode(error) === 'LEVEL_DATABASE_NOT_OPEN' ? asError(error.cause ?? error) : error;
   const code = errorCode(cause);
   if (code === 'LEVEL_LOCKED') return new DirectoryLockedError(location, 'another process');
-  // A bad sector, or a table that is cut off. A disk with write errors is failing, so replacing its
-  // data is not worth it.
+  // Detects a bad sector or a truncated table. Write errors are not treated as damage, because they
+  // mean that the disk is failing, and replacing its data would not help.
   const isUnreadable =
     doing !== 'written' &&
     (code === 'EIO' || /Input\/output error|\.ldb: Invalid argument/.test(cause.message));
@@ -262,7 +264,7 @@ export function storageFailure(
     `database ${location} cannot be ${doing}: ${cause.message}; check the disk, then restart`,
     {
       cause,
-      // The latter is LevelDB's.
+      // LevelDB reports a full disk only in the message text.
       isFull: code === 'ENOSPC' || /No space left on device/.test(cause.message),
     },
   );

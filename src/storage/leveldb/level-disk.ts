@@ -26,9 +26,9 @@ const RAFT_TUNING = {
   maxOpenFiles: 64,
 };
 /**
- * The state machine's values are read at random behind a cache of their own. One merge of LevelDB
- * covers up to 25 files, so their size limits how long it takes and how much free space it needs.
- * A write of the log waits while one of them is synced.
+ * The state machine's values are read at random through the state machine's own cache. One merge of
+ * LevelDB covers up to 25 files, so the file size limits how long a merge takes and how much free
+ * space it needs. A write to the log waits while one of these files is synced.
  */
 const KV_TUNING = {
   writeBufferSize: 8 * MIB,
@@ -37,21 +37,23 @@ const KV_TUNING = {
   maxOpenFiles: 850,
 };
 /**
- * A new key space is only filled, and opened again for use. LevelDB maps 1,000 tables of a process
- * into memory, and keeps a file descriptor for each further one, which clients may have taken. So
- * `maxOpenFiles` of the log, the key space and a new key space must stay below that together.
+ * A new key space is only written to, and is then reopened for use. LevelDB maps up to 1,000 tables
+ * per process into memory. Each further table needs a file descriptor, and clients may have used up
+ * all descriptors. The sum of `maxOpenFiles` for the log, the key space and a new key space must
+ * therefore stay below 1,000.
  */
 const NEW_KV_TUNING = { ...KV_TUNING, maxOpenFiles: 64 };
 
 /**
- * Members write the same data. With write buffers of different sizes they do not merge their files
- * at the same moment, and the others answer meanwhile.
+ * Randomizes the size of a write buffer. All members write the same data, so equal sizes would make
+ * them merge their files at the same moment. With different sizes, the other members keep answering
+ * while one merges.
  */
 function varied(bytes: number): number {
   return randomInt(0.75 * bytes, 1.25 * bytes);
 }
 
-/** The buckets of etcd, in seconds. */
+/** The same histogram buckets as in etcd, in seconds. */
 const SYNC_BOUNDS = exponentialBounds(0.001, 2, 14);
 
 /** How long synced writes to the databases of a member take. */
@@ -81,7 +83,7 @@ export interface DataDirectory {
 }
 
 /**
- * Creates (mode 0700) and locks the data directory and that of the log.
+ * Creates (mode 0700) and locks the data directory and the log directory.
  *
  * @throws DirectoryLockedError
  */
@@ -100,7 +102,7 @@ export async function openDataDirectory(
       unlocks.push(await lockDirectory(directory));
     }
     // A process that was killed may have replaced a file without a sync. If a power failure brought
-    // the earlier log.meta back, that could name a database which this process has removed.
+    // the earlier log.meta back, it could name a database that this process has removed.
     await syncFile(path);
     return { disk, meters: disk.meters, close };
   } catch (thrown) {
@@ -142,14 +144,16 @@ export class LevelDisk implements Disk {
     };
     try {
       if (create) {
-        // Not makeDirectory, which blocks: a member creates databases while it serves.
+        // makeDirectory is not used here because it blocks, and a member creates databases while it
+        // serves requests.
         await mkdir(location, { recursive: true, mode: 0o700 });
         await syncFile(dirname(location));
       }
       const level = await (create ? open() : withNewestManifest(location, open));
       const { meters, isSynced } = this;
       if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
-      // On other systems it is not known to help, and on Windows LevelDB does not share its files.
+      // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows
+      // LevelDB does not share its files.
       const isPreallocated = isSynced && process.platform === 'linux';
       const preallocation = isPreallocated ? new Preallocation(location) : null;
       const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);
@@ -184,7 +188,7 @@ export class LevelDisk implements Disk {
     return rm(this.locationOf(name), { recursive: true, force: true, maxRetries: 5 });
   }
 
-  /** Frees a few blocks: removes the files in which LevelDB writes its messages. */
+  /** Frees a few disk blocks by removing LevelDB's message logs. */
   async removeMessages(name: string): Promise<void> {
     for (const file of ['LOG', 'LOG.old']) {
       await rm(join(this.locationOf(name), file), { force: true });

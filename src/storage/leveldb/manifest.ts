@@ -23,15 +23,18 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
       return await open();
     } catch (thrown) {
       failure = thrown;
-      // After another error the MANIFEST may be complete. LevelDB would replace it if it opened an
-      // older one.
+      // Only corruption justifies trying an older MANIFEST. After any other error this one may be
+      // complete, and LevelDB would replace it if it opened an older one.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
     }
   }
   throw failure;
 }
 
-/** Checks the tables that a MANIFEST lists. Others can be incomplete. @throws DamageError */
+/**
+ * Checks the tables that a MANIFEST lists. Unlisted tables are not checked, because they can be
+ * incomplete. @throws DamageError
+ */
 async function assertWellFormedTables(
   location: string,
   manifest: string,

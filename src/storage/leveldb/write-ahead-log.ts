@@ -16,7 +16,8 @@ const END_OF_BATCH = 4;
 
 /**
  * The value of the bytes that are preallocated and not written yet. LevelDB reads them as a record
- * length that exceeds a block, and skips them. Not 0 or 0xff, which damaged disks often return.
+ * length that exceeds a block, and skips them. The value is neither 0 nor 0xff, because damaged
+ * disks often return those.
  */
 export const FILLER = 0xa5;
 
@@ -24,7 +25,10 @@ export function isWriteAheadLog(fileName: string): boolean {
   return /^\d+\.log$/.test(fileName);
 }
 
-/** Null if the file consists of complete batches with right checksums, and filler after them. */
+/**
+ * Returns null if the file consists of complete batches with correct checksums, followed only by
+ * filler.
+ */
 export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
   const offset = readBatches(content).intactBytes;
   const rest = content.subarray(offset);
@@ -43,7 +47,10 @@ interface IntactBatches {
   /** The contents of the records of each batch, as views. */
   readonly batches: readonly Buffer[][];
   readonly intactBytes: number;
-  /** Whether a wrong checksum or length follows, and not the end of the file. */
+  /**
+   * True if reading stopped at a wrong checksum or length, and false if it stopped at the end of
+   * the file.
+   */
   readonly isDamaged: boolean;
 }
 
@@ -78,7 +85,10 @@ function masked(checksum: number): number {
   return (((checksum >>> 15) | (checksum << 17)) + 0xa282ead8) >>> 0;
 }
 
-/** A part of the file without the first header of each block, so that no value is interrupted. */
+/**
+ * Returns a part of the file without the first header of each block, so that values that cross a
+ * block boundary are contiguous.
+ */
 function joinBlocks(content: Buffer, start: number, end: number): Buffer {
   const parts: Buffer[] = [];
   for (let block = start - (start % BLOCK_BYTES); block < end; block += BLOCK_BYTES) {
@@ -89,13 +99,13 @@ function joinBlocks(content: Buffer, start: number, end: number): Buffer {
   return Buffer.concat(parts);
 }
 
-/** A longer varint is not the length of a value that `findValues` looks for. */
+/** The length of any value that `findValues` looks for fits in a varint of this many bytes. */
 const MAX_LENGTH_BYTES = 2;
 const PUT = 1;
 
 /**
- * Searches the bytes of batches, which may be damaged, for all that looks like a put of `key`. The
- * caller must verify each value: the bytes can also be part of another value.
+ * Searches the bytes of batches, which may be damaged, for everything that looks like a put of
+ * `key`. The caller must verify each value, because the bytes can also be part of another value.
  *
  * @param key shorter than 128 bytes
  */

@@ -34,7 +34,7 @@ export class SimClock implements Clock {
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
       const lateMs = this.#random.exponential(this.#fault.jitterMs);
-      // At least a microsecond, so that a loop of empty sleeps moves time on.
+      // Sleep at least a microsecond, so that a loop of zero-length sleeps advances time.
       const delayMs = Math.max(ms, 0.001) / this.#fault.rate + lateMs;
       this.#scheduler.afterOn(this.#machine, this.#boot, delayMs, 'timer', resolve);
     });
@@ -67,7 +67,7 @@ export class SimulationClock implements Clock {
         signal?.removeEventListener('abort', end);
         resolve();
       };
-      // At least a microsecond, so that a loop of empty sleeps moves time on.
+      // Sleep at least a microsecond, so that a loop of zero-length sleeps advances time.
       const event = this.#scheduler.after(Math.max(ms, 0.001), 'sleep', end);
       signal?.addEventListener('abort', end);
     });

@@ -26,8 +26,8 @@ export interface DiskSpeed {
 }
 
 /**
- * The disk as one process uses it. When the process crashes, Volume.crash decides about its
- * unfinished operations.
+ * The disk as one process uses it. When the process crashes, Volume.crash decides which of its
+ * unfinished operations take effect.
  */
 export class SimDisk implements Disk {
   readonly path: string;
@@ -162,7 +162,7 @@ export class SimDisk implements Disk {
     return this.#scheduler.nowMs;
   }
 
-  /** A removal or file write. After a crash before its end, it may have happened or not. */
+  /** Removes or writes a file. If a crash interrupts it, it may or may not take effect. */
   async #change(label: string, apply: () => void): Promise<void> {
     const change = { apply };
     this.#volume.pendingChanges.add(change);
@@ -236,7 +236,7 @@ class SimDatabase implements Database {
     return Promise.resolve(0);
   }
 
-  /** Only takes time: a simulated database has no obsolete data. */
+  /** Only lets time pass, because a simulated database has no obsolete data. */
   async compact(): Promise<void> {
     this.#checkOpen();
     await this.#disk.delay(1, 'disk compaction');

@@ -38,9 +38,9 @@ export class Links {
   faults: NetworkFaults;
   /** Number of calls of repairAll. */
   repairs = 0;
-  /** Machines to which nobody can open a connection. They still connect to others. */
+  /** Machines that accept no incoming connections. They can still connect to others. */
   readonly closedPorts = new Set<number>();
-  /** Time until which each of the two connections of each link sends its queue. */
+  /** For each of a link's two connections, the time until which it is busy sending its queue. */
   readonly busyUntilMs: Float64Array;
   readonly #size: number;
   readonly #random: SeededRandom;
@@ -112,8 +112,8 @@ export class Links {
   ): readonly number[] {
     const random = this.#random;
     const { meanDelayMs, bytesPerMs, loss, duplication, replay, reorder } = this.faults;
-    // The number of draws does not depend on the result: a cut link must not change what happens to
-    // other messages.
+    // The number of random draws does not depend on the result, because a cut link must not change
+    // what happens to other messages.
     const isLost = random.chance(loss);
     const isDoubled = random.chance(duplication);
     const isOvertaken = random.chance(reorder);

@@ -26,8 +26,8 @@ export interface NetworkOptions {
   /** Whether a request reaches the member on `to`. Default: it does. */
   readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
-   * How long a member needs to notice that a connection carries nothing. Its requests on it then
-   * end with null.
+   * How long a member takes to notice that a connection is silent. Its requests on that connection
+   * then resolve to null.
    */
   readonly silenceMs: number;
 }
@@ -88,7 +88,7 @@ export class Network {
     this.#incarnations.set(machine, { id, identity });
   }
 
-  /** The port given to the process that runs on `machine` now. */
+  /** Returns the transport for the process that currently runs on `machine`. */
   transport(machine: Machine): Transport {
     const boot = machine.boot;
     return {
@@ -103,7 +103,7 @@ export class Network {
     };
   }
 
-  /** The port given to the process that runs on `machine` now. */
+  /** Returns the peer client for the process that currently runs on `machine`. */
   peerClient(machine: Machine): PeerClient {
     const boot = machine.boot;
     return {
@@ -112,7 +112,7 @@ export class Network {
     };
   }
 
-  /** The refused connection needs as long as a message, and can be lost like one. */
+  /** A connection refusal takes as long as a message to arrive, and can be lost like one. */
   #isDown(from: Machine, boot: number, peer: MemberId): Promise<boolean> {
     const { scheduler, links, silenceMs } = this.#options;
     const endpoint = this.#endpoints.get(peer);
@@ -176,7 +176,8 @@ export class Network {
       : [];
     call.isLost = delays.length === 0;
     const { repairs } = links;
-    // The real transport repeats no message. Members rely on this only for forwarded proposals.
+    // The real transport never duplicates a message. Members rely on this only for forwarded
+    // proposals.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
         // A TimeoutNow from before the repair would start an election. The simulator checks that

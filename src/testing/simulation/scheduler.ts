@@ -39,8 +39,8 @@ export class Machine {
 /** More new events than this within one event are considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
 /**
- * Number of events after which Node's event loop continues, to report unhandled rejections and
- * receive signals.
+ * The number of events after which the scheduler yields to Node's event loop, so that Node can
+ * report unhandled rejections and receive signals.
  */
 const EVENTS_PER_TURN = 128;
 
@@ -50,7 +50,7 @@ function isNextTickFake(): boolean {
   return 'clock' in nextTick;
 }
 
-/** Does what setImmediate does, with messages, because fake timers do not hold those back. */
+/** Works like setImmediate, but uses messages because fake timers do not intercept them. */
 class TurnChannel {
   readonly #channel = new MessageChannel();
   #task: () => void = () => {};
@@ -151,7 +151,7 @@ export class Scheduler {
     this.#backlog.delete(machine);
   }
 
-  /** Ends the run with `failure` after the current event. The first failure counts. */
+  /** Ends the run with `failure` after the current event. Only the first failure is kept. */
   fail(failure: Error): void {
     this.#failure ??= failure;
   }

@@ -22,9 +22,9 @@ const MAX_LOST_WRITES = 40;
 export class StoredDatabase {
   /** Content that survives a power failure. */
   synced: Pairs = newPairs();
-  /** Content for readers: `synced` and all later writes. */
+  /** The content that readers see: `synced` and all later writes. */
   visible: Pairs = newPairs();
-  /** In the order of the calls. A crash keeps a prefix of them. */
+  /** The writes that are not synced yet, in call order. A crash keeps a prefix of them. */
   unsynced: Batch[] = [];
   isOpen = false;
   /**
@@ -188,7 +188,8 @@ export class Volume {
 
 export function toBatch(operations: Iterable<BatchOperation>): Batch {
   return {
-    // Copies the values, as LevelDB does: later changes of a buffer must not reach the disk.
+    // Copies the values, as LevelDB does, because later changes to a buffer must not reach the
+    // disk.
     operations: Array.from(operations, ({ key, value }) => [
       key.toString('latin1'),
       value && Buffer.from(value),
