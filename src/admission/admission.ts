@@ -135,6 +135,8 @@ class Lane {
   /** The queue has only ids, so that a request that has expired does not stay in memory. */
   readonly #queue = new FairQueue<number>();
   readonly #waiters = new Map<number, Waiter>();
+  /** An estimate for the requests in the queue. */
+  #meanWeight = 1;
   #lastId = 0;
   #isDrainScheduled = false;
   /**
@@ -177,10 +179,11 @@ class Lane {
     }
     if (this.canStart(owner)) return start(this.#begin(owner, weight, now));
 
-    const leftMs = Math.min(call.remainingMs ?? Infinity, this.admission.options.requestTimeoutMs);
-    if (this.#queue.turnsBefore(owner) * weight > this.#maxBacklog(leftMs, now)) {
+    const leftMs = this.#timeLeft(call);
+    if (this.#queue.turnsBefore(owner) * this.#meanWeight > this.#maxBacklog(leftMs, now)) {
       return fail(this.#refuse(owner, now));
     }
+    this.#meanWeight += (weight - this.#meanWeight) / (this.#waiters.size + 1);
     this.#waiters.set(++this.#lastId, { budget, weight, deadline: now + leftMs, start, fail });
     this.#queue.push(owner, this.#lastId);
   }
@@ -200,6 +203,14 @@ class Lane {
     }
     // If all requests in the window were lost, only a new request can open it again.
     if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
+  }
+
+  /** The request timeout tells a client to try another member. It does not limit a scan. */
+  #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
+    const { lanes, options } = this.admission;
+    const isScan = this === lanes.lists || this === lanes.longLists;
+    if (isScan && remainingMs < Infinity) return remainingMs;
+    return Math.min(remainingMs, options.requestTimeoutMs);
   }
 
   get #inFlight(): number {

@@ -16,7 +16,7 @@ export interface Flag<Value = unknown> {
   readonly choices?: readonly string[];
   /**
    * Converts the flag's text to its value. If the flag is not given, it receives the default, or
-   * else an empty string.
+   * else `false` or an empty string.
    * @param name such as `--rev`
    * @throws Failure
    */
@@ -33,7 +33,7 @@ export type Values<Declared extends Flags> = {
 
 /** A flag without a value. It is false unless it is given. */
 export function toggle(describe: string): Flag<boolean> {
-  return { type: 'boolean', describe, read: (text, name) => text !== '' && booleanOf(text, name) };
+  return { type: 'boolean', describe, read: booleanOf };
 }
 
 /** A flag with a value that `read` converts. */
@@ -67,7 +67,7 @@ export function readFlags<Declared extends Flags>(
   given: ReadonlyMap<string, string>,
 ): Values<Declared> {
   const values = Object.entries(declared).map(([name, flag]) => {
-    const text = given.get(name) ?? String(flag.default ?? '');
+    const text = given.get(name) ?? String(flag.default ?? (flag.type === 'boolean' ? false : ''));
     return [name, flag.read(text, `--${name}`)];
   });
   return Object.fromEntries(values) as Values<Declared>;

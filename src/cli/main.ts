@@ -30,7 +30,8 @@ async function run(argv: readonly string[]): Promise<number> {
   }
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
   const helpFlags = argv[0] === 'server' ? ['--help', '-h', '-help'] : ['--help', '-h'];
-  if (isForHelp || argv.some((word) => helpFlags.includes(word))) {
+  const flagWords = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
+  if (isForHelp || flagWords.some((word) => helpFlags.includes(word))) {
     const { showHelp } = await import('./help.js');
     await showHelp(argv);
     return ExitCode.ok;

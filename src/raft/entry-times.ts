@@ -1,17 +1,17 @@
 import type { LogIndex } from './messages.js';
 
 /** How many changes of an index are kept. */
-const STEPS = 4096;
+export const RECORDED_STEPS = 4096;
 
 /** Records when a log index, such as the commit index, reached each of its recent values. */
 class IndexHistory {
-  readonly #indexes = new Float64Array(STEPS);
-  readonly #times = new Float64Array(STEPS);
+  readonly #indexes = new Float64Array(RECORDED_STEPS);
+  readonly #times = new Float64Array(RECORDED_STEPS);
   #count = 0;
 
   /** @param now clock reading (ms) */
   add(index: LogIndex, now: number): void {
-    const place = this.#count++ % STEPS;
+    const place = this.#count++ % RECORDED_STEPS;
     this.#indexes[place] = index;
     this.#times[place] = now;
   }
@@ -22,9 +22,9 @@ class IndexHistory {
    */
   timeOf(index: LogIndex): number {
     let time = Infinity;
-    for (let step = this.#count - 1; step >= Math.max(0, this.#count - STEPS); step--) {
-      if (this.#indexes[step % STEPS]! < index) break;
-      time = this.#times[step % STEPS]!;
+    for (let step = this.#count - 1; step >= Math.max(0, this.#count - RECORDED_STEPS); step--) {
+      if (this.#indexes[step % RECORDED_STEPS]! < index) break;
+      time = this.#times[step % RECORDED_STEPS]!;
     }
     return time;
   }

@@ -1,4 +1,5 @@
 import { hasQuorum } from './configuration.js';
+import { RECORDED_STEPS } from './entry-times.js';
 import type { LogIndex, MemberId } from './messages.js';
 import type { Raft } from './raft.js';
 
@@ -83,6 +84,8 @@ export function healthOf(raft: Raft, id: MemberId): Health {
  */
 export function lagsBehindMajority(raft: Raft): boolean {
   if (healthOf(raft, raft.id).isHealthy) return false;
+  // The time of such an old commit may not be recorded any more.
+  if (raft.commitIndex - raft.disk.savedIndex >= RECORDED_STEPS) return true;
   const committedAt = raft.entryTimes.committed.timeOf(raft.disk.savedIndex + 1);
   return raft.ports.clock.now() - committedAt >= STALLED_AFTER * raft.options.electionTimeoutMs;
 }

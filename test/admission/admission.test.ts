@@ -1,6 +1,7 @@
 // A simulated cluster with the default settings, whose members need time to apply an entry.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { MAX_WEIGHT } from '../../src/admission/admission.js';
 import type { Owner } from '../../src/admission/callers.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
@@ -162,4 +163,30 @@ test('writes that were lost on the way to the leader do not keep later ones out'
   links.fate = () => [1];
   await sim.pass(600);
   await assertAllOk(offer(put, 500, 1));
+});
+
+test('a large write waits behind small ones, and a list waits until its own deadline', async () => {
+  const { sim, member } = await start(300);
+  const { clock } = Member.inspect(member).context;
+  const { lists, writes } = member.admission.lanes;
+  const failures: Error[] = [];
+  const call = { budget: { ...MEMBER_BUDGET, owner: BUSY }, remainingMs: 60_000 };
+  const enter = (lane: typeof lists, weight: number) =>
+    lane.enter(
+      call,
+      weight,
+      clock.now(),
+      () => undefined,
+      (error) => failures.push(error),
+    );
+  enter(writes, MAX_WEIGHT);
+  for (let count = 0; count < 100; count++) enter(writes, 1);
+  enter(writes, 1_000);
+  assert.deepEqual(failures, []);
+
+  await sim.pass(10_000);
+  assert.equal(failures.splice(0).length, 101, 'writes end at the request timeout');
+  for (let count = 0; count < 100; count++) enter(lists, 1);
+  await sim.pass(10_000);
+  assert.deepEqual(failures, []);
 });

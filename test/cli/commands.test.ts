@@ -356,6 +356,8 @@ test('mistakes in a command line', async () => {
     'get k --rev': [1, /flag needs an argument: --rev$/m],
     'get k --rev x': [1, /invalid argument "x" for "--rev"/],
     'get k --prefix=maybe': [1, /expected true or false$/m],
+    'del k --prefix=': [1, /expected true or false$/m],
+    'get k x y -- -h': [128, /^Error: /m],
     'get k --dial-timeout 0': [1, /invalid argument "0" for "--dial-timeout"/],
     'get k -w xml': [4, /unsupported output format "xml"/],
     'get k -w table': [4, /table not supported/],

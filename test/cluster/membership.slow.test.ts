@@ -1,4 +1,5 @@
 import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import { rmSync } from 'node:fs';
 import { afterEach, test } from 'node:test';
 import { until } from '../until.js';
@@ -19,6 +20,8 @@ const options = {
   timeout: TEST_TIMEOUT_MS,
   skip: !isInstalled('raftkv') && 'build it first: npm run build',
 };
+const noEtcdctl =
+  spawnSync('etcdctl', ['version'], { stdio: 'ignore' }).status !== 0 && 'etcdctl is not installed';
 const FAILED_PRECONDITION = 9;
 const UNAVAILABLE = 14;
 const LEARNER_NOT_READY =
@@ -320,6 +323,39 @@ test('peers find a member at its new peer URL', options, async () => {
   await callOnce(member.clientPort, methods.put, { key: 'moved', value: 'yes' });
   await assertMembersEqual(cluster);
 });
+
+test(
+  'etcdctl adds, lists, updates, promotes and removes members',
+  { ...options, skip: options.skip || noEtcdctl },
+  async () => {
+    cluster = await Cluster.start({ program: 'raftkv', members: 1 });
+    const endpoints = cluster.endpoints.join();
+    const etcdctl = (...args: string[]) => {
+      const env = { ...process.env, ETCDCTL_API: '3' };
+      return spawnSync('etcdctl', ['--endpoints', endpoints, 'member', ...args], {
+        encoding: 'utf8',
+        env,
+      });
+    };
+    const added = etcdctl('add', 'm2', '--learner', '--peer-urls=http://127.0.0.1:1');
+    assert.match(
+      added.stdout,
+      /^Member +([0-9a-f]+) added (?:as learner )?to cluster +[0-9a-f]+\n[^]*ETCD_INITIAL_CLUSTER_STATE="existing"/,
+    );
+    const id = /^Member +([0-9a-f]+)/.exec(added.stdout)?.[1] as string;
+    assert.match(
+      etcdctl('list').stdout,
+      new RegExp(`^${id}, unstarted, , http://127.0.0.1:1, , true$`, 'm'),
+    );
+    assert.match(
+      etcdctl('update', id, '--peer-urls=http://127.0.0.1:2').stdout,
+      new RegExp(`^Member +${id} updated in`),
+    );
+    assert.match(etcdctl('promote', id).stderr, new RegExp(LEARNER_NOT_READY));
+    assert.match(etcdctl('remove', id).stdout, new RegExp(`^Member +${id} removed from cluster`));
+    assert.match(etcdctl('remove', id).stderr, /etcdserver: member not found/);
+  },
+);
 
 test('a member that was removed while it was down stops when it starts', options, async () => {
   cluster = await Cluster.start({ program: 'raftkv', members: 3 });

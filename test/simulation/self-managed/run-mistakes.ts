@@ -43,7 +43,7 @@ interface Operator {
   readonly backups: Buffer[];
 }
 
-export const MISTAKES = {
+const MISTAKES = {
   /** The machines return to snapshots of the same moment, or of different ones. */
   rollback(operator) {
     const moment = operator.random.below(2 ** 16);
