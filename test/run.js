@@ -40,6 +40,7 @@ const NIGHTLY = [
   'cluster/timeline.slow.test.ts',
   'cluster/second-cluster.slow.test.ts',
   'simulation/self-managed/mutations.slow.test.ts',
+  'simulation/self-managed/mistakes.slow.test.ts',
   'names',
   'coordination/remote.slow.test.ts',
   'cluster/majority.slow.test.ts',

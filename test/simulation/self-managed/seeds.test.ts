@@ -1,11 +1,14 @@
 import assert from 'node:assert/strict';
 import { createHash } from 'node:crypto';
 import { test } from 'node:test';
+import { runMistakesSeed } from './run-mistakes.js';
 import { runSelfManagedSeed } from './run-seed.js';
 
 for (let seed = 1001; seed <= 1002; seed++) {
   test(`no invariant is violated in npm run sim -- --self-managed --seed ${seed}`, () =>
     runSelfManagedSeed({ seed }));
+  test(`no invariant is violated in npm run sim -- --mistakes --seed ${seed}`, () =>
+    runMistakesSeed({ seed }));
 }
 
 test('a seed decides everything that happens', async () => {
