@@ -98,7 +98,7 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
   const running = peersIn(state, found.answers).map(({ id }) => id);
   const isReplaced = successorsIn(state, found)
-    .filter((repair) => !hasOutdatedUsers(state, repair))
+    .filter((repair) => !repair.cluster.isLeaderless && !hasOutdatedUsers(state, repair))
     .some(({ cluster }) => !cluster.members.some(({ id }) => running.includes(id)));
   if (!isReplaced) return null;
   return new MemberError(

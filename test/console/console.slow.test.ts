@@ -335,8 +335,9 @@ test('agrees with status and the metrics that a full disk degrades it', options,
     /degraded.*disk almost/s.test((await status()).stdout),
   );
   await page.goto(urlOf(asked, ''));
-  await page.getByRole('heading', { name: 'Members' }).waitFor();
-  assert.match(await page.locator('main').innerText(), /^Degraded.*m1: disk almost full/s);
+  await until('the console reports it', async () =>
+    /^Degraded.*m1: disk almost full/s.test(await page.locator('main').innerText()),
+  );
   const metrics = await fetch(`http://127.0.0.1:${full.clientPort}/metrics`);
   assert.match(await metrics.text(), /^raftkv_finding{code="DISK_LOW",severity="error"} 1$/m);
 });

@@ -146,6 +146,12 @@ test('a member gives way to a repaired cluster, unless that comes from a copy', 
   assert.equal(await outcome([repaired(3n, 'b'), leader(3n, 'c')]), 'stays');
 });
 
+test('a member gives way to a repaired cluster only when that has a leader', async () => {
+  const { cluster, ...successor } = repaired(2n, 'b');
+  const leaderless = { ...successor, leaderId: 0n, cluster: { ...cluster, isLeaderless: true } };
+  assert.equal(await outcome([leaderless]), 'stays');
+});
+
 test('a member with authentication ignores a repair that was made with older users', async () => {
   const repairedAt = (version: number) => outcome([repaired(2n, 'b', version)], { authVersion: 7 });
   assert.equal(await repairedAt(6), 'stays');

@@ -4,7 +4,9 @@ import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import { judge } from '../../../src/member/status/verdict.js';
 import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
-import { DATABASES, KV_DATABASES } from '../../../src/storage/disk.js';
+import { DATABASES } from '../../../src/storage/disk.js';
+import type { Volume } from '../../../src/testing/simulation/volume.js';
+import { DurableLog } from '../durable-log.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';
 import type { Replica } from './replica.js';
@@ -41,7 +43,7 @@ export class Ledger {
   /** @param deletesData whether the operator has asked for that */
   onMistake(deletesData = false): void {
     this.#mistakeMs = this.world.scheduler.nowMs;
-    this.#spared = deletesData ? new Set() : this.#onDisks(KV_DATABASES);
+    this.#spared = deletesData ? new Set() : this.#onDisks(installedKeySpace);
   }
 
   /** Whether a member has acknowledged a write in production since the last mistake. */
@@ -123,7 +125,7 @@ export class Ledger {
         .find(({ key }) => !one.keys.includes(key));
       assertInvariant(!lost, 'no silent loss', () => `${name} lacks ${lost?.key} and is healthy`);
     }
-    const stored = this.#onDisks(DATABASES);
+    const stored = this.#onDisks(() => DATABASES);
     const kept = [...this.#spared, ...this.#acknowledged().map(({ key }) => key)];
     const deleted = kept.find((key) => !stored.has(key));
     assertInvariant(!deleted, 'no deleted data', () => `${deleted} is on no disk any more`);
@@ -145,16 +147,24 @@ export class Ledger {
     return [...this.#writes.values()].filter(({ by, sentMs }) => by && sentMs > this.#mistakeMs);
   }
 
-  #onDisks(names: readonly string[]): Set<string> {
+  #onDisks(select: (volume: Volume) => readonly string[]): Set<string> {
     const volumes = this.world.replicas.flatMap(({ volume, folders }) => [
       volume,
       ...folders.values(),
     ]);
-    const databases = volumes.flatMap(({ databases }) =>
-      names.flatMap((name) => databases.get(name) ?? []),
+    const databases = volumes.flatMap((volume) =>
+      select(volume).flatMap((name) => volume.databases.get(name) ?? []),
     );
     return new Set(databases.flatMap(({ synced }) => [...synced.values()].flatMap(keysIn)));
   }
+}
+
+/** The other database may hold a part of a snapshot, which the member has never applied. */
+function installedKeySpace({ files, databases }: Volume): string[] {
+  const log = new DurableLog(() => files);
+  const content = databases.get(log.raftDatabase)?.synced;
+  if (content) log.onDamaged(log.raftDatabase, content);
+  return [log.kvDatabase];
 }
 
 function keysIn(bytes: Buffer): string[] {

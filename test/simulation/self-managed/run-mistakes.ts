@@ -151,7 +151,8 @@ export async function runMistakesSeed(
   const ledger = new Ledger(world);
   const checkStop = (member: Member, { code, message }: RaftkvError): void => {
     const isAskedFor = ['MEMBER_STOPPED', 'MEMBER_REPLACED'].includes(code);
-    const isServing = member.consensus.isVoter && ledger.hasServed(member);
+    // A server opens its ports for clients when its member has published its incarnation.
+    const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
     // Nothing tells a clone in the same environment from its original.
     const isExcused = isAskedFor || made.includes('clone in production');
     const text = () => `${member.options.name} has served, and stops: ${message}`;
