@@ -98,6 +98,8 @@ export class MemberMonitor {
 
   /** Called with the peers in the member list at the start, and after each change. */
   setListed(peers = this.#listed): void {
+    // Discovery may lack a new member.
+    if (peers.length > this.#listed.length) this.#isCalm = false;
     this.#listed = peers;
     this.parts.setPeers(this.#peers);
   }

@@ -13,6 +13,7 @@ import type { World } from './world.js';
 
 /** So few that replicas often get the former address of another one. */
 const URLS = Array.from({ length: 16 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
+const STAGING_URLS = URLS.map((url) => url.replace('10.0.0.', '10.0.1.'));
 
 export const PORT_CLOSED = 'refused';
 
@@ -44,7 +45,9 @@ export class Addresses {
   assign(replica: Replica, addressChange = this.world.profile.addressChange): void {
     if (replica.url === '' || this.#random.chance(addressChange)) {
       this.release(replica);
-      replica.url = this.#random.pick(URLS.filter((url) => !this.#owners.has(url)));
+      // A clone at the listed address of its original could not be told from that original.
+      const urls = replica.environment === 'production' ? URLS : STAGING_URLS;
+      replica.url = this.#random.pick(urls.filter((url) => !this.#owners.has(url)));
       this.#owners.set(replica.url, replica);
     }
     this.unlist(replica);
