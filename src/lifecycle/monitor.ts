@@ -60,7 +60,7 @@ export class MemberMonitor {
   /** The peers that surveys have found. Their URLs replace the listed ones. */
   readonly #found = new Map<bigint, PeerAddress>();
   /** See MemberState. */
-  #unconfirmedPeers: readonly bigint[];
+  #unconfirmedPeers: readonly PeerAddress[];
   #hasHadLeader = false;
   readonly #startedAt: number;
   #isRepairClaimed = false;
@@ -78,8 +78,8 @@ export class MemberMonitor {
     this.#log = new LimitedLog(logger, () => clock.now());
     this.#isSelfManaged = policy().kind === 'selfManaged';
     this.#startedAt = clock.now();
-    this.#listed = member.peersAndSelf().filter(({ id }) => id !== memberId);
-    this.#unconfirmedPeers = this.#hasMoved ? this.#listed.map(({ id }) => id) : [];
+    this.#listed = member.peerAddresses();
+    this.#unconfirmedPeers = this.#hasMoved ? this.#listed : [];
     this.handshake = new MemberHandshake({
       memberId,
       identity,
@@ -260,7 +260,7 @@ export class MemberMonitor {
       hasNothingToLose: lastIndex === 0 || (isRestored && lastIndex === FIRST_ENTRY.index),
       hasHadLeader: this.#hasHadLeader,
       runningTimeouts: (this.parts.clock.now() - this.#startedAt) / electionTimeoutMs,
-      unconfirmedPeers: this.#unconfirmedPeers,
+      unconfirmedPeers: this.#unconfirmedPeers.map(({ id }) => id),
     };
   }
 
@@ -286,7 +286,8 @@ export class MemberMonitor {
   /** The unconfirmed peers that discovery has not shown yet. The member does not call them. */
   get #missingPeers(): bigint[] {
     const { removedIds } = this.member;
-    return this.#unconfirmedPeers.filter((id) => !this.#found.has(id) && !removedIds.has(id));
+    const listed = this.#unconfirmedPeers.length > 0 ? this.#listed.map(({ id }) => id) : [];
+    return listed.filter((id) => !this.#found.has(id) && !removedIds.has(id));
   }
 
   get #peers(): PeerAddress[] {
@@ -298,6 +299,10 @@ export class MemberMonitor {
   #useMemberList(): void {
     const hasList = this.member.members().some(({ id }) => id === this.member.memberId);
     if (!hasList || this.#found.size + this.#unconfirmedPeers.length === 0) return;
+    // A URL that has not changed since the start may lead to the original of a cloned peer.
+    const isStillListed = (peer: PeerAddress) =>
+      this.#listed.some(({ id }) => id === peer.id) && !hasMoved(peer, this.#listed);
+    if (this.#unconfirmedPeers.some(isStillListed)) return;
     this.#found.clear();
     this.#unconfirmedPeers = [];
     this.setListed();
@@ -319,6 +324,11 @@ export class MemberMonitor {
     }
     if (!this.#hasMoved || member.consensus.leaderId === null) return;
     try {
+      // Its own address comes last, because a restart after that ends the caution.
+      for (const peer of this.#unconfirmedPeers.length > 0 ? this.#found.values() : []) {
+        if (!hasMoved(peer, member.peersAndSelf())) continue;
+        await member.membership.change({ kind: 'update', ...peer });
+      }
       await member.membership.change({ kind: 'update', id: member.memberId, peerURLs });
       logger.info({ peerURLs }, 'changed the peer URLs of this member');
     } catch (thrown) {

@@ -12,7 +12,7 @@ import { isReadOnlyTxn } from '../kv/txn.js';
 import type { Write } from '../kv/txn-cost.js';
 import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
+import type { PeerAddress, PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import type { RaftStatus } from '../raft/status.js';
 import type { RangeRequest, TxnRequest } from '../rpc/generated/etcdserverpb.js';
 import type {
@@ -390,6 +390,11 @@ export class Member implements MemberApi {
    */
   peersAndSelf(): readonly MemberRecord[] {
     return this.#parts.knownMembers.list();
+  }
+
+  /** The other members, including those whose addition is only in the log. */
+  peerAddresses(): PeerAddress[] {
+    return [...this.#parts.peerAddresses.current().values()];
   }
 
   /** Ids of removed members. They cannot be used again. */

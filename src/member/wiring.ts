@@ -311,6 +311,7 @@ export function wire(
     leases,
     checkpoints,
     knownMembers,
+    peerAddresses,
     membership,
     selfManagement,
     identity,

@@ -134,7 +134,7 @@ scenario('the cluster goes on when all addresses change while it runs', '', asyn
   sandbox.dns.records.set('peers.test', changed);
   for (const [i, member] of members.entries()) {
     await writes(member, `[${changed[i]}]`);
-    await member.logs(/changed the peer URLs of this member/);
+    await member.logs(/because this machine has a new address/);
     assert.doesNotMatch(member.log, /set the data aside/);
   }
 });

@@ -25,7 +25,7 @@ export class PeerAddresses {
   /** Called when the members or the Raft configuration may have changed. */
   refresh(): void {
     const { clock, electionTimeoutMs } = this.context;
-    const members = this.#members();
+    const members = this.current();
     for (const address of this.#current ?? []) {
       if (members.has(address.id) || this.#removed.has(address.id)) continue;
       this.#removed.set(address.id, {
@@ -50,7 +50,8 @@ export class PeerAddresses {
     for (const { until } of this.#removed.values()) if (until <= now) return this.refresh();
   }
 
-  #members(): Map<bigint, PeerAddress> {
+  /** The other members, by ID. */
+  current(): Map<bigint, PeerAddress> {
     const { consensus, lastApplied, memberId } = this.context;
     const peers = new Map<bigint, PeerAddress>();
     for (const { id, peerURLs } of this.knownMembers.list()) peers.set(id, { id, peerURLs });

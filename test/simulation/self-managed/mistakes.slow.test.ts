@@ -6,9 +6,11 @@ import { type Mistake, runMistakesSeed } from './run-mistakes.js';
 import { mutateDiscovery, type WorldOptions } from './world.js';
 
 const SEEDS = 30;
+/** In these, a clone called members of production at URLs from its log or its member list. */
+const PAST_FAILURES = [1789, 2256];
 
 test(`${SEEDS} seeds with operators' mistakes lose and hide nothing`, async (t) => {
-  for (let seed = 1; seed <= SEEDS; seed++) {
+  for (const seed of [...Array(SEEDS).keys(), ...PAST_FAILURES]) {
     await t.test(`npm run sim -- --mistakes --seed ${seed}`, () => runMistakesSeed({ seed }));
   }
 });
