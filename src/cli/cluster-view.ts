@@ -3,6 +3,7 @@ import { ClientError, hasReason } from '../client/errors.js';
 import type { RemoteClient } from '../client/remote-client.js';
 import type { Answer } from '../client/types.js';
 import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
 import {
@@ -32,6 +33,8 @@ export interface MemberView extends DescribedMember {
 
 interface Description extends MembersResponse {
   readonly clusterId: bigint;
+  /** The member that was asked. */
+  readonly memberId: bigint;
   readonly verdict: Verdict;
 }
 
@@ -64,19 +67,26 @@ export async function viewCluster(globals: Globals): Promise<ClusterReport> {
   );
   const isCutOff = led !== undefined && first.verdict.state === 'leaderless';
   const described = isCutOff ? await withEndpoint(globals, led[0], describe) : first;
+  if (isCutOff && !described.members.some(({ id }) => id === first.memberId)) {
+    throw new Failure(
+      ExitCode.unhealthy,
+      `member ${formatId(first.memberId)} answers without a leader, and the cluster at ${led[0]} ` +
+        'does not list it; it was removed, or is a copy, so stop it or use another endpoint',
+    );
+  }
   const members = described.members.map((member) => viewMember(member, first.clusterId, answers));
   return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
 async function describeCluster(client: RemoteClient, globals: Globals): Promise<Description> {
-  const { clusterId } = (await client.call(MaintenanceService.Status, {})).header;
+  const { clusterId, memberId } = (await client.call(MaintenanceService.Status, {})).header;
   const response = await client.call(ClusterStatusService.Members, {}).catch((thrown: unknown) => {
     if (!(thrown instanceof ClientError)) throw thrown;
     return askEachMember(client, globals);
   });
   // Members of 0.3.0 and of etcd send no verdict, so the same rules run here.
   const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
-  return { ...response, clusterId, verdict: verdict as Verdict };
+  return { ...response, clusterId, memberId, verdict: verdict as Verdict };
 }
 
 /**

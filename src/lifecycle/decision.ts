@@ -136,6 +136,8 @@ export interface Stay {
   readonly isConfirmed: boolean;
   /** The members that have answered only at addresses that discovery does not show. */
   readonly undiscovered: readonly bigint[];
+  /** A peer that has recorded the removal of this member, but has no leader to confirm it. */
+  readonly removalKnownBy: bigint | undefined;
   readonly secondCluster: MemberAnswer | undefined;
   /** A repair that the member ignores. */
   readonly outdatedRepair: Answer | undefined;

@@ -54,6 +54,7 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
       (peer) => state.unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
     undiscovered: peers.map(({ id }) => id).filter((id) => !discovered.includes(id)),
+    removalKnownBy: peers.find(({ cluster }) => cluster.removedIds.includes(state.own.id))?.id,
     secondCluster: findSecondCluster(state, found),
     outdatedRepair: repairs.find((repair) => hasOutdatedUsers(state, repair)),
     otherLeader: hasLostMajority(state, found) ? findOtherLeader(state, found) : undefined,

@@ -215,6 +215,7 @@ export class MemberMonitor {
       const stay = this.#decide(found);
       if (stay === null) return;
       this.#logWarnings(stay);
+      member.reportRemoval(stay.removalKnownBy);
       if (isRoutine) {
         this.#report(stay, found);
         routineAt = clock.now();

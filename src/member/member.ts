@@ -272,6 +272,11 @@ export class Member implements MemberApi {
     this.#parts.reporter.undiscoveredIds = ids;
   }
 
+  /** Refuses repairs while a peer that answers says that this member was removed. */
+  reportRemoval(peer: bigint | undefined): void {
+    this.#parts.reporter.removalKnownBy = peer;
+  }
+
   /** Shows the scheduled backups in the status. */
   reportBackups(describe: () => BackupStatus): void {
     this.#parts.reporter.describeBackups = describe;

@@ -304,3 +304,28 @@ scenario(
     });
   },
 );
+
+scenario('a removed member neither reports health nor repairs', FLAGS, async (replicas, t) => {
+  const [removed, lost, survivor] = (await replicas.add(3)) as Three;
+  const { id } = await removed.status();
+  await removed.terminate();
+  await lost.until('has removed it', async () => {
+    return (await commandAt(lost, `member remove ${id.toString(16)}`)).code === 0;
+  });
+  await write(survivor, 'kept', 5);
+
+  const staging = await Replicas.prepare(t, FLAGS);
+  const [clone] = (await staging.create(1)) as Three;
+  cpSync(removed.dataDir, clone.dataDir, { recursive: true });
+  staging.start(clone);
+  await clone.logs(/no leader, serving only status/);
+  assert.match((await commandAt(clone, 'status')).stderr, /does not list it/);
+
+  await lost.kill();
+  await survivor.until('has no leader', async () => {
+    return (await commandAt(survivor, 'status')).stdout.includes('without a leader');
+  });
+  replicas.start(removed);
+  await removed.logs(/no majority of the voters answers/);
+  assert.match((await commandAt(removed, 'repair --yes')).stderr, /r3 knows that r1 was removed/);
+});

@@ -72,6 +72,7 @@ interface Survivor {
 /** See StatusReporter. */
 interface RepairReporter {
   ownRepairs: number;
+  readonly removalKnownBy: bigint | undefined;
   readonly announcedRepairs: ReadonlyMap<bigint, number>;
   ask(peer: bigint): Promise<MemberStatus | undefined>;
 }
@@ -122,7 +123,7 @@ export async function planRepair(
     survivors: survivors.map(({ id }) => nameOf(context, id)).sort(),
     outdated: outdated.map((id) => nameOf(context, id)).sort(),
     betterEndpoints: [],
-    ...judgeRepair(context, survivors, rival),
+    ...judgeRepair(context, survivors, rival, reporter.removalKnownBy),
   };
 }
 
@@ -131,6 +132,7 @@ function judgeRepair(
   context: MemberContext,
   survivors: readonly Survivor[],
   rival: bigint | undefined,
+  removalKnownBy: bigint | undefined,
 ): { refusal: string; betterEndpoints?: readonly string[] } {
   const { memberId, name, consensus, kv } = context;
   const { configuration, log } = consensus;
@@ -140,6 +142,11 @@ function judgeRepair(
   }
   if (consensus.hasActiveLeader() || survivors.some(({ status }) => status.leaderId !== 0n)) {
     return { refusal: 'the cluster has a leader; see `raftkv status`' };
+  }
+  // That peer refuses the connections of this member, so it is not among the survivors.
+  if (removalKnownBy !== undefined) {
+    const peer = nameOf(context, removalKnownBy);
+    return { refusal: `${peer} knows that ${name} was removed; repair there, or stop ${peer}` };
   }
   if (rival !== undefined) {
     const advice = 'if that fails, try again at one member only';

@@ -29,6 +29,7 @@ export class StatusReporter {
   secondClusterUrl = '';
   discoveryGaps: readonly string[] = [];
   undiscoveredIds: readonly bigint[] = [];
+  removalKnownBy: bigint | undefined;
   describeBackups: (() => BackupStatus) | undefined;
   /** The repairs that this member is about to begin. */
   ownRepairs = 0;

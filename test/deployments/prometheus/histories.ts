@@ -48,6 +48,11 @@ export const HISTORIES: readonly History[] = [
     firing: { 5: [], 15: ['RaftkvRestored'], 40: [] },
   },
   {
+    title: 'a member refuses one burst of requests, and later is overloaded',
+    series: { 'raftkv_requests_shed_total{}': '0 50x19 100+50x20' },
+    firing: { 3: [], 15: [], 30: ['RaftkvSheddingLoad'] },
+  },
+  {
     title: 'one backup fails, and an hour later all do',
     series: { 'raftkv_backups_failed_total{}': '0 1x60 2+1x30' },
     firing: { 5: [], 12: [], 75: ['RaftkvBackupsFail'] },
