@@ -72,7 +72,7 @@ interface Survivor {
 /** See StatusReporter. */
 interface RepairReporter {
   ownRepairs: number;
-  readonly removalKnownBy: bigint | undefined;
+  readonly removalKnownBy?: bigint | undefined;
   readonly announcedRepairs: ReadonlyMap<bigint, number>;
   ask(peer: bigint): Promise<MemberStatus | undefined>;
 }
