@@ -62,8 +62,9 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   return {
     contentType: 'text/plain; version=0.0.4; charset=utf-8',
     async text() {
-      const ofProcess = await (registry ??= collectProcessMetrics());
+      // This comes before any wait, so that the memory of clients does not include this request.
       const ofMember = await memberMetrics(sources);
+      const ofProcess = await (registry ??= collectProcessMetrics());
       const text = withoutLagTimer(await ofProcess.metrics());
       return ofMember + text + descriptorMetrics(text);
     },
