@@ -105,9 +105,10 @@ function findClusterOfAdded(
   answers: readonly MemberAnswer[],
   policy: StaticPolicy,
 ): RaftkvError | null {
-  if (addedMembers(state, policy).length === 0) return null;
+  // A repair shortens the member list, so the options only look extended.
+  const isRepaired = (state.own.cluster.timeline?.ancestors.length ?? 0) > 0;
+  if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
-  // After a repair, the former cluster knows the name of this member.
   const second = answers.find(({ cluster }) =>
     cluster.members.some(({ id, name }) => id === memberId && name === ''),
   );

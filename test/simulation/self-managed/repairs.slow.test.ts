@@ -33,3 +33,6 @@ test('the simulator detects old members that go on after a repair', async () => 
     for (let seed = 1; seed <= SEEDS; seed++) await runRepairSeed({ seed, mutate });
   }, /all replicas in the last timeline/);
 });
+
+test('a repaired static member starts although a peer has missed its first start', () =>
+  runRepairSeed({ seed: 194 }));
