@@ -67,7 +67,7 @@
 # Bootstrap a cluster if no replica has one. Turn it off after the first start, so that a lost cluster is not replaced by an empty one.
 # allow-bootstrap: true
 
-# IDs of clusters that are lost for good. Replicas that have seen one of them may then bootstrap a new one. It is enough to give it to one replica, and it can stay.
+# IDs of clusters that are permanently lost. Replicas that have seen one of them may then bootstrap a new one. It is enough to give it to one replica, and it can stay.
 # lost-cluster: ''
 
 # Leave the cluster when stopping. For a temporary data directory.

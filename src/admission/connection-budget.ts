@@ -77,7 +77,7 @@ export class ConnectionBudget {
   refused = 0;
   /** Excludes connections that were closed to make room. */
   readonly #places = new Map<Socket, Place>();
-  readonly #strangers = new Group();
+  readonly #unauthenticated = new Group();
   readonly #users = new Group();
 
   constructor(
@@ -123,11 +123,11 @@ export class ConnectionBudget {
    * they take half of all slots. Otherwise clients that connect together would replace each other.
    */
   #unused(): Place | undefined {
-    const oldest = this.#strangers.first;
+    const oldest = this.#unauthenticated.first;
     if (oldest && this.clock.now() - oldest.acceptedAt >= GRACE_MS) return oldest;
-    const isFlood = this.#strangers.amount > Math.ceil(this.limit / 2);
+    const isFlood = this.#unauthenticated.amount > Math.ceil(this.limit / 2);
     const idle = isFlood ? undefined : this.#users.largestPart()?.longestIdle();
-    return idle ?? this.#strangers.largest()?.first;
+    return idle ?? this.#unauthenticated.largest()?.first;
   }
 
   #onUser(place: Place, { memory }: ServedConnection): void {
@@ -163,7 +163,7 @@ export class ConnectionBudget {
     const { user, host } = place;
     if (change === 'add') this.#places.set(place.socket, place);
     else this.#places.delete(place.socket);
-    const leaf = user === null ? this.#strangers.at([host]) : this.#users.at([user, host]);
+    const leaf = user === null ? this.#unauthenticated.at([host]) : this.#users.at([user, host]);
     for (let group: Group | null = leaf; group; group = group.whole) group.places[change](place);
     if (change === 'add') leaf.add(1);
     else leaf.release(1);

@@ -10,7 +10,7 @@ const MAX_ROUNDS = 50;
  * Turns of unauthenticated clients cost more, because any user could also connect without
  * credentials.
  */
-const STRANGER_COST = 4;
+const UNAUTHENTICATED_COST = 4;
 
 /**
  * A queue in which groups take turns, and within each group its subgroups (deficit round robin).
@@ -61,7 +61,7 @@ export class FairQueue<T> extends CallerTree {
   /** Records what the last item of `shift` has cost. */
   charge(turns: number): void {
     for (let group = this.#current; group; group = group.#current) {
-      const cost = group.name === null ? STRANGER_COST * turns : turns;
+      const cost = group.name === null ? UNAUTHENTICATED_COST * turns : turns;
       group.#usedTurns += Math.min(cost, MAX_ROUNDS);
     }
   }

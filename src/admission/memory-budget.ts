@@ -152,7 +152,7 @@ export class MemoryBudget {
   }
 
   /** The memory that unauthenticated clients hold. */
-  get strangerBytes(): number {
+  get unauthenticatedBytes(): number {
     return this.held.parts.get(null)?.amount ?? 0;
   }
 
@@ -224,7 +224,7 @@ export class MemoryBudget {
   get #isOverLimit(): boolean {
     const { held, quarterBytes } = this;
     if (held.amount <= quarterBytes) return false;
-    return held.amount > 3 * quarterBytes || this.strangerBytes > quarterBytes;
+    return held.amount > 3 * quarterBytes || this.unauthenticatedBytes > quarterBytes;
   }
 
   #enforce(charged: ConnectionMemory): void {
@@ -252,8 +252,8 @@ export class MemoryBudget {
     for (let usage: CallerTree | null = charged.usage; usage; usage = usage.whole) {
       spared.add(usage);
     }
-    const areStrangersFirst = this.strangerBytes > LOGIN_PART * this.limitBytes;
-    const among = areStrangersFirst ? this.held.parts.get(null) : this.held;
+    const areUnauthenticatedFirst = this.unauthenticatedBytes > LOGIN_PART * this.limitBytes;
+    const among = areUnauthenticatedFirst ? this.held.parts.get(null) : this.held;
     const largest = among?.largest((part) => part.amount === sparedBytes && spared.has(part));
     return this.#connections.get(largest?.name) ?? charged;
   }
@@ -397,9 +397,10 @@ export class ConnectionMemory {
    * client that holds less than half as much as another client.
    */
   get mayGrow(): boolean {
-    const { held, limitBytes, strangerBytes } = this.budget;
+    const { held, limitBytes, unauthenticatedBytes } = this.budget;
     return (
-      held.amount - (this.isAuthenticated ? strangerBytes : 0) <= MAX_GROWTH_PART * limitBytes ||
+      held.amount - (this.isAuthenticated ? unauthenticatedBytes : 0) <=
+        MAX_GROWTH_PART * limitBytes ||
       this.heldBytes <= SMALL_CONNECTION_PART * limitBytes ||
       held.hasLargerRival(this.owner)
     );

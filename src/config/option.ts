@@ -225,10 +225,10 @@ export const cipherSuites: Kind<readonly string[]> = {
   ...list,
   parse(given, name) {
     const suites = list.parse(given, name);
-    const stranger = suites.find((suite) => !CIPHER_SUITES.includes(suite));
-    if (stranger === undefined) return suites;
+    const unknown = suites.find((suite) => !CIPHER_SUITES.includes(suite));
+    if (unknown === undefined) return suites;
     throw new ConfigError(
-      `${name}: unknown cipher suite "${stranger}"${didYouMean(stranger, CIPHER_SUITES)}`,
+      `${name}: unknown cipher suite "${unknown}"${didYouMean(unknown, CIPHER_SUITES)}`,
     );
   },
 };

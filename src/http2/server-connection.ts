@@ -55,7 +55,7 @@ const FULL_CHUNK_BYTES = 64 * 1024;
 const EMPTY = Buffer.alloc(0);
 
 /** The message size limit for callers on the peer port that have not introduced themselves. */
-const STRANGER_LIMIT = new ReceiveLimit(0);
+const UNAUTHENTICATED_LIMIT = new ReceiveLimit(0);
 
 /**
  * The server's end of an HTTP/2 connection (RFC 9113), as far as gRPC needs it. This is a hot path,
@@ -123,7 +123,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#stream = stream;
     this.peerAddress = addressOf(stream);
     this.memory = server.memberBudget ? server.budget.open(this, false) : server.budget.open(this);
-    this.limit = server.memberBudget ? STRANGER_LIMIT : server.limit;
+    this.limit = server.memberBudget ? UNAUTHENTICATED_LIMIT : server.limit;
     this.#pingPolicy =
       server.keepaliveMinTimeMs > 0 ? new PingPolicy(server.keepaliveMinTimeMs) : null;
     this.#output = new Output(stream, server.outputs);

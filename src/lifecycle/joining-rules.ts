@@ -139,7 +139,7 @@ function obstacleToBootstrap(
   if (seenCluster !== null && !lost.includes(seenCluster)) {
     return (
       `this replica has seen cluster ${seenCluster}, and none of its members answers now; ` +
-      'start them. If that cluster is lost for good, restart one replica with ' +
+      'start them. If that cluster is permanently lost, restart one replica with ' +
       `--lost-cluster ${seenCluster} (in startNode, lostCluster: '${seenCluster}') ` +
       'to allow a new one, which has no keys or users unless it restores a backup'
     );

@@ -92,9 +92,9 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 }
 
 /**
- * A repair has replaced the cluster. This applies even while the member has a leader. A member
- * leaves its cluster when it performs a repair. So if that member still runs in this cluster, the
- * repair was made from a copy of its data and replaces nothing.
+ * A repair has replaced the cluster, and the new cluster has a leader. This applies even while the
+ * member has a leader. A member leaves its cluster when it performs a repair. So if that member
+ * still runs in this cluster, the repair was made from a copy of its data and replaces nothing.
  */
 function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
   const running = peersIn(state, found.answers).map(({ id }) => id);
@@ -105,7 +105,7 @@ function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
   return new MemberError(
     'MEMBER_REPLACED',
     'the cluster was repaired without this member, which can return only as a new one with an ' +
-      'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost for good"',
+      'empty data directory; see docs/how-to/runbooks.md, "When the majority is lost"',
   );
 }
 
@@ -203,7 +203,7 @@ function hasData({ cluster, firstRevision }: Replica): boolean {
   return cluster !== undefined && (cluster.timeline?.isOpen !== true || firstRevision !== 0);
 }
 
-/** A member of an unrelated cluster with a leader. A repair that was ignored does not count. */
+/** A member of another cluster with a leader. A repair that was ignored does not count. */
 function findOtherLeader({ own }: MemberState, { answers }: Survey): Answer | undefined {
   return answers
     .filter(hasCluster)

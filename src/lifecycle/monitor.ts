@@ -325,7 +325,7 @@ export class MemberMonitor {
     }
     if (!this.#hasMoved || member.consensus.leaderId === null) return;
     try {
-      // Its own address comes last, because a restart after that ends the caution.
+      // Its own address comes last, because after a restart it would use all listed URLs.
       for (const peer of this.#unconfirmedPeers.length > 0 ? this.#found.values() : []) {
         if (!hasMoved(peer, member.peersAndSelf())) continue;
         await member.membership.change({ kind: 'update', ...peer });

@@ -33,7 +33,7 @@ const server = defineCommand({
 
 const version = defineCommand({
   usage: 'version',
-  description: 'Prints the version of raftkv, that of the API it speaks, and its commit',
+  description: 'Prints the raftkv version, the etcd API version, and the commit',
   examples: ['raftkv version', 'raftkv --version'],
   async run() {
     await writeOut([versionText()]);

@@ -32,7 +32,7 @@ export const save = defineCommand({
     'The file appears only after it is complete, verified and synced to disk.',
   flags: {
     'data-dir': value(
-      'save the data directory of a stopped member instead, also if its log is damaged',
+      'save the data directory of a stopped member instead, even if its log is damaged',
     ),
     'wal-dir': value('with --data-dir: the separate directory of its Raft log'),
     'backup-key-file': keyFile,
@@ -244,9 +244,9 @@ async function latestEndpoints(
       b.revision - a.revision,
   );
   if (latest === undefined) throw (results[0] as PromiseRejectedResult).reason;
-  const stranger = answers.find(({ clusterId }) => clusterId !== latest.clusterId);
-  if (stranger === undefined) return [latest.endpoint];
-  const both = `${latest.endpoint} and ${stranger.endpoint}`;
+  const other = answers.find(({ clusterId }) => clusterId !== latest.clusterId);
+  if (other === undefined) return [latest.endpoint];
+  const both = `${latest.endpoint} and ${other.endpoint}`;
   throw commandError(`${both} belong to different clusters; use only one of them`);
 }
 

@@ -161,7 +161,7 @@ export const selfManagement = {
     flag: 'lost-cluster',
     kind: list,
     help:
-      'IDs of clusters that are lost for good. Replicas that have seen one of them may then ' +
+      'IDs of clusters that are permanently lost. Replicas that have seen one of them may then ' +
       'bootstrap a new one. It is enough to give it to one replica, and it can stay.',
   }),
   leaveOnStop: option({

@@ -26,7 +26,7 @@ const FINDINGS = {
     'cluster',
     'start the missing voters, or repair the network. If their data are lost, run ' +
       '`raftkv repair` at a remaining member. It can lose the latest writes: ' +
-      'see docs/how-to/runbooks.md, "When the majority is lost for good"',
+      'see docs/how-to/runbooks.md, "When the majority is lost"',
   ],
 
   // The code of an alarm is its name.
