@@ -1,188 +1,86 @@
-import { setTimeout as sleep } from 'node:timers/promises';
-import { GrpcConnection, type Reply } from '../wire/grpc-connection.js';
-import type { Workload } from './workloads.js';
+import assert from 'node:assert/strict';
+import { randomBytes, randomInt } from 'node:crypto';
+import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
+import { framed, type GrpcConnection, type Reply } from '../wire/grpc-connection.js';
 
-interface LoadOptions {
-  readonly port: number;
-  readonly connections: number;
-  /** Requests in flight on each connection. */
-  readonly inFlight: number;
-  readonly warmUpMs: number;
-  readonly windowMs: number;
+const { Put, Range } = KVService;
+
+/** A kind of request that can be sent many times. */
+export interface Workload {
+  readonly path: string;
+  /** The next request, with its gRPC prefix. */
+  readonly next: () => Buffer;
+  /** Bytes that a correct reply contains. */
+  readonly expected?: Buffer;
 }
 
-/** The load of one or several windows. */
-export interface LoadResult {
-  /** One per correct reply within the window, in ms. */
-  readonly latencies: Float64Array;
-  readonly seconds: number;
-  readonly clientCpuMs: number;
-  /**
-   * All correct replies, also before and after the window: the number of writes that the store must
-   * contain.
-   */
-  readonly acknowledged: number;
+/** Random keys are uniformly distributed over this many. */
+const KEYS = 1_000_000;
+export const BENCH_PUT = { key: 'key-00000001', value: randomBytes(256) };
+
+export function always(path: string, request: Uint8Array, expected?: Buffer): Workload {
+  const frame = framed(request);
+  return { path, next: () => frame, ...(expected && { expected }) };
 }
 
-export interface Summary {
-  readonly perSecond: number;
-  readonly p50Ms: number;
-  readonly p99Ms: number;
-  /** CPU time of this process per 1000 requests. */
-  readonly clientCpuMsPer1000: number;
+const get = (serializable: boolean) =>
+  always(Range.path, Range.request.encode({ key: BENCH_PUT.key, serializable }), BENCH_PUT.value);
+
+function putOnRandomKey(): Buffer {
+  const key = `key-${String(randomInt(KEYS)).padStart(8, '0')}`;
+  return framed(Put.request.encode({ ...BENCH_PUT, key }));
 }
 
-export function summaryOf(results: readonly LoadResult[]): Summary {
-  const total = (pick: (result: LoadResult) => number) =>
-    results.reduce((sum, result) => sum + pick(result), 0);
-  const requests = total(({ latencies }) => latencies.length);
-  const sorted = new Float64Array(requests);
-  let at = 0;
-  for (const { latencies } of results) {
-    sorted.set(latencies, at);
-    at += latencies.length;
-  }
-  sorted.sort();
-  return {
-    perSecond: requests / total(({ seconds }) => seconds),
-    p50Ms: percentile(sorted, 0.5),
-    p99Ms: percentile(sorted, 0.99),
-    clientCpuMsPer1000: (total(({ clientCpuMs }) => clientCpuMs) * 1000) / requests,
-  };
+export const WORKLOADS = {
+  range: get(false),
+  'serializable range': get(true),
+  put: always(Put.path, Put.request.encode(BENCH_PUT)),
+  'put, random keys': { path: Put.path, next: putOnRandomKey },
+} satisfies Record<string, Workload>;
+
+/** Sends one request. Rejects if the reply is wrong, because the speed of errors says nothing. */
+export async function send(
+  connection: GrpcConnection,
+  { path, next, expected }: Workload,
+): Promise<Buffer> {
+  const reply = await new Promise<Reply>((resolve) => connection.start(path, next(), resolve));
+  if (reply.status === 0 && (!expected || reply.body.includes(expected))) return reply.body;
+  assert.fail(`${path}: wrong reply with the status ${reply.status} ${reply.message}`);
 }
 
-/** Called at the start and at the end of the window. */
-type AtWindowEdge = () => void;
-
-/** The value below which `part` of the sorted `values` lie. */
-export const percentile = (values: Float64Array, part: number) =>
-  values[Math.floor((values.length - 1) * part)] ?? NaN;
-
-/** Latencies of one window, in milliseconds. */
-class Latencies {
-  #values = new Float64Array(65_536);
-  #count = 0;
-
-  add(ms: number): void {
-    if (this.#count === this.#values.length) {
-      const larger = new Float64Array(this.#values.length * 2);
-      larger.set(this.#values);
-      this.#values = larger;
-    }
-    this.#values[this.#count++] = ms;
-  }
-
-  get values(): Float64Array {
-    return this.#values.subarray(0, this.#count);
-  }
+export interface Load {
+  /** The duration of each call, in ms. */
+  readonly latencies: number[];
+  readonly totalMs: number;
 }
 
 /**
- * Keeps `connections` times `inFlight` requests in flight for a warm-up and then a window, and
- * measures the window. Rejects at the first wrong reply, because the speed of errors says nothing.
+ * Keeps `concurrency` calls in flight until `calls` have started or `ms` have passed, and waits for
+ * the last ones. Each of the concurrent loops passes its index to `call`.
  */
-export async function runLoad(
-  workload: Workload,
-  options: LoadOptions,
-  atEdge: AtWindowEdge,
-): Promise<LoadResult> {
-  const connections: GrpcConnection[] = [];
-  for (let i = 0; i < options.connections; i++) {
-    connections.push(await GrpcConnection.open('127.0.0.1', options.port));
-  }
-  const latencies = new Latencies();
-  let acknowledged = 0;
-  let underWay = 0;
-  let inWindow = false;
-  let isOver = false;
-  let wrong: Reply | null = null;
-  let wakeDrained = () => {};
-  const drained = new Promise<void>((resolve) => (wakeDrained = resolve));
-
-  const startOne = (connection: GrpcConnection): void => {
-    const startedAt = performance.now();
-    underWay++;
-    connection.start(workload.path, workload.next(), (reply) => {
-      underWay--;
-      if (workload.isRight(reply)) acknowledged++;
-      else wrong ??= reply;
-      if (inWindow) latencies.add(performance.now() - startedAt);
-      if (wrong === null && !isOver) startOne(connection);
-      else if (underWay === 0) wakeDrained();
-    });
-  };
-  for (const connection of connections) {
-    for (let i = 0; i < options.inFlight; i++) startOne(connection);
-  }
-
-  await sleep(options.warmUpMs);
-  atEdge();
-  const cpuBefore = process.cpuUsage();
-  const startedAt = performance.now();
-  inWindow = true;
-  // A busy machine may answer nothing within a short window.
-  do await sleep(options.windowMs);
-  while (latencies.values.length === 0 && wrong === null);
-  inWindow = false;
-  const seconds = (performance.now() - startedAt) / 1000;
-  const cpu = process.cpuUsage(cpuBefore);
-  atEdge();
-  isOver = true;
-  await drained;
-  for (const connection of connections) connection.close();
-
-  if (wrong !== null) throw new Error(`${workload.name}: wrong reply, ${describe(wrong)}`);
-  const clientCpuMs = (cpu.user + cpu.system) / 1000;
-  return { latencies: latencies.values, seconds, clientCpuMs, acknowledged };
-}
-
-const describe = ({ status, message, body }: Reply) =>
-  `status ${status} ${JSON.stringify(message)}, ${body.length} bytes`;
-
-interface Rate {
-  /** Successful calls that ended within the window. */
-  readonly calls: number;
-  readonly perSecond: number;
-}
-
-export interface Window {
-  readonly warmUpMs: number;
-  readonly windowMs: number;
-}
-
-/**
- * Keeps `outstanding` calls in flight for a warm-up and then a window, which stays open until at
- * least one call has ended. Each call gets its index. Rejects at the first error, because the speed
- * of errors says nothing.
- */
-export async function rateOf(
-  outstanding: number,
-  call: (place: number) => Promise<unknown>,
-  { warmUpMs, windowMs }: Window,
-): Promise<Rate> {
-  let calls = 0;
-  let isOver = false;
-  const again = async (place: number) => {
-    try {
-      while (!isOver) {
-        await call(place);
-        calls++;
-      }
-    } finally {
-      isOver = true;
+export async function repeat(
+  { concurrency = 1, calls = Infinity, ms = Infinity },
+  call: (index: number) => Promise<unknown>,
+): Promise<Load> {
+  const latencies: number[] = [];
+  const begunAt = performance.now();
+  const loop = async (_: unknown, index: number): Promise<void> => {
+    for (let now = begunAt; now - begunAt < ms && calls-- > 0;) {
+      const startedAt = now;
+      await call(index);
+      now = performance.now();
+      latencies.push(now - startedAt);
     }
   };
-  const all = Promise.all(Array.from({ length: outstanding }, (_, place) => again(place)));
-  const measured = async (): Promise<Rate> => {
-    await sleep(warmUpMs);
-    const before = calls;
-    const startedAt = performance.now();
-    await sleep(windowMs);
-    while (calls === before && !isOver) await sleep(windowMs);
-    const counted = calls - before;
-    isOver = true;
-    return { calls: counted, perSecond: counted / ((performance.now() - startedAt) / 1000) };
-  };
-  const [rate] = await Promise.all([measured(), all]);
-  return rate;
+  await Promise.all(Array.from({ length: concurrency }, loop));
+  return { latencies, totalMs: performance.now() - begunAt };
 }
+
+/** The value below which `part` of the values lie. */
+export function percentile(values: readonly number[], part: number): number {
+  const sorted = Float64Array.from(values).sort();
+  const place = (sorted.length - 1) * part;
+  return (sorted[Math.floor(place)]! + sorted[Math.ceil(place)]!) / 2;
+}
+
+export const median = (values: readonly number[]) => percentile(values, 0.5);

@@ -5,10 +5,10 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { EtcdError } from '../../src/rpc/status.js';
 import { callOnce, type Cluster } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
-import { framed, GrpcConnection } from '../wire/grpc-connection.js';
+import type { GrpcConnection } from '../wire/grpc-connection.js';
 import { encode } from '../wire/protobuf.js';
-import { type Contestant, prepareCluster } from './round.js';
-import { keepAlive, type Workload, workloads } from './workloads.js';
+import { connectTo, type Contestant, withClusters } from './contestants.js';
+import { always, type Workload } from './load.js';
 
 const DEADLINE_MS = 2000;
 const DEADLINE = [['grpc-timeout', `${DEADLINE_MS}m`]] as const;
@@ -19,27 +19,26 @@ const LEASE_TTL_SECONDS = 5;
 const CGROUPS = '/sys/fs/cgroup';
 const PERIOD_MICROSECONDS = 100_000;
 
-const keys = Array.from({ length: 1000 }, (_, number) => `key-${number}`);
 const value = randomBytes(1024);
-const puts = keys.map((key) => framed(encode(methods.put.request, { key, value })));
-const gets = keys.map((key) => framed(encode(methods.range.request, { key })));
-const MIXED: readonly Workload[] = [
-  { ...workloads.put, next: () => puts[randomInt(keys.length)]! },
-  { ...workloads.put, path: methods.range.path, next: () => gets[randomInt(keys.length)]! },
-];
+/** Half puts and half gets. */
+const MIXED = Array.from({ length: 1000 }, (_, number) => `key-${number}`).flatMap((key) => [
+  always(methods.put.path, encode(methods.put.request, { key, value })),
+  always(methods.range.path, encode(methods.range.request, { key: `key-${randomInt(1000)}` })),
+]);
+const RENEWAL = always(
+  methods.leaseKeepAlive.path,
+  encode(methods.leaseKeepAlive.request, { ID: 1 }),
+);
 
 /**
  * Sends a spike of requests to a new cluster whose members have a CPU limit.
  *
  * @param spike the limit in thousandths of a core and the requests per second, such as `250:3000`
- * @returns the results by the names of their rows
  */
 export async function measureSpike(contestant: Contestant, spike: string, seconds: number) {
   const [millicores = NaN, rate = NaN] = spike.split(':').map(Number);
-  const cluster = await prepareCluster(contestant);
-  try {
-    for (const member of cluster.members) member.start();
-    await cluster.ready();
+  await withClusters([contestant], async ([runner]) => {
+    const { cluster } = runner!;
     const { clientPort } = await cluster.leader();
     const ask = (method: typeof methods.put, fields = {}) => callOnce(clientPort, method, fields);
     const term = async () => Number((await ask(methods.status))['raftTerm']);
@@ -48,11 +47,12 @@ export async function measureSpike(contestant: Contestant, spike: string, second
     const termBefore = await term();
     const limit = limitCpu(cluster, millicores) ? `${millicores}m` : 'no CPU limit';
 
-    const [busy, quiet] = [await connect(cluster), await connect(cluster)];
+    const busy = await Promise.all(cluster.members.map(connectTo));
+    const quiet = await Promise.all(cluster.members.map(connectTo));
     const calmSeconds = seconds / 5;
     const afterSeconds = (2 * seconds) / 3;
     const totalSeconds = calmSeconds + seconds + afterSeconds;
-    const renewing = offer(quiet, [keepAlive(1)], 3 / LEASE_TTL_SECONDS, totalSeconds);
+    const renewing = offer(quiet, [RENEWAL], 3 / LEASE_TTL_SECONDS, totalSeconds);
     await offer(busy, MIXED, CALM_RATE, calmSeconds);
     const [during, beside] = await Promise.all([
       offer(busy, MIXED, rate, seconds),
@@ -65,23 +65,22 @@ export async function measureSpike(contestant: Contestant, spike: string, second
       () => false,
     );
     await sleep(DEADLINE_MS);
+    const elections = (await term()) - termBefore;
+    if (elections > 0) for (const { log } of cluster.members) console.error(log);
 
     const failedPercent = ({ sent, inTime }: Counts) => 100 * (1 - inTime / sent);
-    return Object.entries({
+    const figures = {
       'answered in time, per second': during.inTime / seconds,
       'refused, per second': during.refused / seconds,
       'failed for a quiet client, %': failedPercent(beside),
       'failed after the spike, %': failedPercent(after),
       'leases lost': hasLease ? 0 : 1,
-      elections: (await term()) - termBefore,
-    }).map(([name, figure]) => [`${limit}, ${rate}/s: ${name}`, figure] as const);
-  } finally {
-    await cluster.destroy();
-  }
-}
-
-function connect({ members }: Cluster): Promise<GrpcConnection[]> {
-  return Promise.all(members.map(({ clientPort }) => GrpcConnection.open('127.0.0.1', clientPort)));
+      elections,
+    };
+    for (const [name, figure] of Object.entries(figures)) {
+      contestant.report(`${limit}, ${rate}/s: ${name}`, figure);
+    }
+  });
 }
 
 interface Counts {
@@ -106,13 +105,13 @@ async function offer(
     const dueAt = begunAt + (1000 * counts.sent) / perSecond;
     const earlyMs = dueAt - performance.now();
     if (earlyMs > 0) await sleep(earlyMs);
-    const { path, next, isRight } = kinds[counts.sent % kinds.length]!;
+    const { path, next } = kinds[counts.sent % kinds.length]!;
     connections[counts.sent % connections.length]!.start(
       path,
       next(),
       (reply) => {
         if (reply.message === EtcdError.tooManyRequests) counts.refused++;
-        else if (isRight(reply) && performance.now() - dueAt <= DEADLINE_MS) counts.inTime++;
+        else if (reply.status === 0 && performance.now() - dueAt <= DEADLINE_MS) counts.inTime++;
       },
       DEADLINE,
     );

@@ -4,14 +4,21 @@ import { readdirSync, statSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { createInterface } from 'node:readline';
 import { makeCertificate } from '../../src/tls/make-certificate.js';
-import type { Cluster } from '../cluster/harness.js';
-import { callOnce } from '../cluster/harness.js';
+import { copyOf, missing, run } from '../clients/programs.js';
+import { callOnce, type Cluster, type Place } from '../cluster/harness.js';
 import { freePort } from '../cluster/ports.js';
 import { auth } from '../wire/etcd-messages.js';
-import { buildGo, prepareClusterApart } from './distance.js';
+import {
+  type Contestant,
+  cpuMs,
+  MEBIBYTE,
+  MEMBERS,
+  residentMebibytes,
+  type Runner,
+  sum,
+  withClusters,
+} from './contestants.js';
 import { percentile } from './load.js';
-import { usageOf, usageOfAll } from './process-usage.js';
-import { type Contestant, prepareCluster } from './round.js';
 
 export interface SteadyOptions {
   readonly updatesPerSecond: number;
@@ -22,73 +29,98 @@ export interface SteadyOptions {
   readonly rttMs: number;
 }
 
-/** The kinds of latencies that the load reports, and the names of their rows. */
-const KINDS = {
-  get: 'get',
-  update: 'update',
-  event: 'update to its event',
-  list: 'list of 500',
-} as const;
 const PERCENTILES = { p50: 0.5, p99: 0.99, 'p99.9': 0.999 };
-
-const MEBIBYTE = 2 ** 20;
 const MINUTE_MS = 60_000;
 const DAY_MS = 86_400_000;
 
 /**
- * Sends the load of test/clients/go/steady to a new cluster of each contestant. Several take turns
- * of about a second, so that a machine whose speed drifts favours none. But the background work of
- * one can then delay another, and its CPU time includes its pauses.
- *
- * @returns for each contestant, the results by the names of their rows
+ * Sends the load of test/clients/go/steady to a new cluster of each contestant. Several contestants
+ * take turns of about a second, so that a machine whose speed drifts favors none. But the
+ * background work of one can then delay another, and its CPU time includes its pauses.
  */
 export async function measureSteady(
   contestants: readonly Contestant[],
-  { updatesPerSecond, minutes, isSecure, rttMs }: SteadyOptions,
-): Promise<Map<string, number>[]> {
-  const program = await buildGo('steady');
-  const peerScheme = isSecure ? 'https' : 'http';
-  const clusters: Cluster[] = [];
-  const loads: FilledLoad[] = [];
-  try {
-    for (const [place, contestant] of contestants.entries()) {
-      const cluster = await (rttMs > 0
-        ? prepareClusterApart(contestant, peerScheme, rttMs)
-        : prepareCluster(contestant, { peerScheme }));
-      clusters.push(cluster);
-      const args = [
-        ...(isSecure ? await startSecure(cluster) : await startPlain(cluster)),
-        `--updates=${updatesPerSecond}`,
-        `--window=${minutes}m`,
-        `--loads=${contestants.length}`,
+  options: SteadyOptions,
+): Promise<void> {
+  const tlsUrls = new Map<Cluster, string[]>();
+  const start = async (contestant: Contestant): Promise<Cluster> => {
+    const cluster = await prepare(contestant, options);
+    if (options.isSecure) tlsUrls.set(cluster, await startWithTls(cluster));
+    else for (const member of cluster.members) member.start();
+    return cluster;
+  };
+  const measure = async (runners: readonly Runner[]) => {
+    const loads = [];
+    for (const [place, runner] of runners.entries()) {
+      const { cluster } = runner;
+      const load = await startGo(cluster, 'steady', [
+        `--endpoints=${(tlsUrls.get(cluster) ?? cluster.endpoints).join()}`,
+        ...(options.isSecure ? await enableUsers(cluster) : []),
+        `--updates=${options.updatesPerSecond}`,
+        `--window=${options.minutes}m`,
+        `--loads=${runners.length}`,
         `--place=${place}`,
-      ];
-      loads.push(await fill(program, args, cluster, contestant.name));
+      ]);
+      loads.push(() => runLoad(runner, load, options.rttMs));
     }
-    return await Promise.all(loads.map(runLoad));
-  } finally {
-    for (const cluster of clusters) await cluster.destroy();
-  }
+    await Promise.all(loads.map((begin) => begin()));
+  };
+  await withClusters(contestants, measure, start);
 }
 
-/** @returns the arguments with which the load connects */
-async function startPlain(cluster: Cluster): Promise<string[]> {
-  for (const member of cluster.members) member.start();
-  await cluster.ready();
-  return [`--endpoints=${cluster.endpoints.join(',')}`];
+/** Builds and starts a program of test/clients/go. Resolves when it has printed its first line. */
+async function startGo(cluster: Cluster, name: 'steady' | 'relay', args: readonly string[]) {
+  const reason = missing('go');
+  if (reason) throw new Error(`--steady uses the Go client of etcd, which needs Go (${reason})`);
+  const cwd = copyOf('go');
+  const program = join(cwd, `${name}-program`);
+  await run('go', ['build', '-o', program, `./${name}`], { cwd });
+  const child = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
+  const ended = once(child, 'close');
+  cluster.onDestroy(async () => {
+    child.kill();
+    await ended;
+  });
+  const lines = createInterface(child.stdout)[Symbol.asyncIterator]();
+  const nextLine = async (): Promise<string> => {
+    const line = await lines.next();
+    if (line.done === true) throw new Error(`the program ${name} has failed`);
+    return line.value;
+  };
+  await nextLine();
+  return { stdin: child.stdin, nextLine };
 }
 
-/** Each member keeps its port without TLS for the set-up. */
-async function startSecure(cluster: Cluster): Promise<string[]> {
+/** With `rttMs`, the members reach each other only through a relay that adds this delay. */
+async function prepare(contestant: Contestant, { isSecure, rttMs }: SteadyOptions) {
+  const peerScheme = isSecure ? 'https' : 'http';
+  if (rttMs === 0) return contestant.prepareCluster({ peerScheme });
+  const ports = new Map<string, number>();
+  while (ports.size < MEMBERS) ports.set(`m${ports.size + 1}`, await freePort());
+  const relayUrl = (name: string) => `${peerScheme}://127.0.0.1:${ports.get(name)}`;
+  const initialCluster = [...ports.keys()].map((name) => `${name}=${relayUrl(name)}`).join();
+  const pairs: string[] = [];
+  const argsOf = ({ name, peer }: Place): string[] => {
+    pairs.push(`${ports.get(name)}:${peer}`);
+    return ['--initial-advertise-peer-urls', relayUrl(name), '--initial-cluster', initialCluster];
+  };
+  const cluster = await contestant.prepareCluster({ peerScheme, argsOf });
+  await startGo(cluster, 'relay', [`--rtt=${rttMs}ms`, ...pairs]);
+  return cluster;
+}
+
+const certFile = ({ directory }: Cluster) => join(directory, 'cert.pem');
+
+/** Returns the URLs with TLS. Each member keeps its port without TLS for the set-up. */
+async function startWithTls(cluster: Cluster): Promise<string[]> {
   const { cert, keyPem } = makeCertificate({
     name: { commonName: 'bench' },
     hosts: ['127.0.0.1'],
     from: Date.now() - DAY_MS,
     until: Date.now() + DAY_MS,
   });
-  const certFile = join(cluster.directory, 'cert.pem');
   const keyFile = join(cluster.directory, 'key.pem');
-  writeFileSync(certFile, cert);
+  writeFileSync(certFile(cluster), cert);
   writeFileSync(keyFile, keyPem, { mode: 0o600 });
   const urls: string[] = [];
   for (const member of cluster.members) {
@@ -96,96 +128,54 @@ async function startSecure(cluster: Cluster): Promise<string[]> {
     urls.push(url);
     member.start([
       `--listen-client-urls=http://127.0.0.1:${member.clientPort},${url}`,
-      `--cert-file=${certFile}`,
+      `--cert-file=${certFile(cluster)}`,
       `--key-file=${keyFile}`,
       '--peer-auto-tls',
     ]);
   }
-  await cluster.ready();
-  const user = await enableUsers((await cluster.leader()).clientPort);
-  return [`--endpoints=${urls.join(',')}`, `--cacert=${certFile}`, `--user=${user}`];
+  return urls;
 }
 
-/** @returns name and password of the user of the load, who needs the role root to compact */
-async function enableUsers(port: number): Promise<string> {
+/** Returns the arguments with which the load logs in. It needs the role root to compact. */
+async function enableUsers(cluster: Cluster): Promise<string[]> {
+  const { clientPort } = await cluster.leader();
   const [name, password] = ['root', 'bench'];
-  await callOnce(port, auth.userAdd, { name, password });
-  await callOnce(port, auth.roleAdd, { name });
-  await callOnce(port, auth.userGrantRole, { user: name, role: name });
-  await callOnce(port, auth.enable, {});
-  return `${name}:${password}`;
+  await callOnce(clientPort, auth.userAdd, { name, password });
+  await callOnce(clientPort, auth.roleAdd, { name });
+  await callOnce(clientPort, auth.userGrantRole, { user: name, role: name });
+  await callOnce(clientPort, auth.enable, {});
+  return [`--cacert=${certFile(cluster)}`, `--user=${name}:${password}`];
 }
 
-/** A load that has written its objects, and waits. */
-interface FilledLoad {
-  readonly name: string;
-  readonly cluster: Cluster;
-  readonly begin: () => void;
-  readonly nextLine: () => Promise<string>;
-}
-
-async function fill(
-  program: string,
-  args: readonly string[],
-  cluster: Cluster,
-  name: string,
-): Promise<FilledLoad> {
-  const load = spawn(program, args, { stdio: ['pipe', 'pipe', 'inherit'] });
-  const ended = once(load, 'close');
-  cluster.onDestroy(async () => {
-    load.kill();
-    await ended;
-  });
-  const lines = createInterface(load.stdout)[Symbol.asyncIterator]();
-  const nextLine = async (): Promise<string> => {
-    const line = await lines.next();
-    if (line.done === true) throw new Error(`the load on ${name} has failed`);
-    return line.value;
-  };
-  await nextLine();
-  return { name, cluster, begin: () => load.stdin.end('\n'), nextLine };
-}
-
-async function runLoad({ name, cluster, begin, nextLine }: FilledLoad) {
-  const cpuMs = () => usageOfAll(cluster.members.map(({ pid }) => pid)).cpuMs;
-  begin();
-  await nextLine(); // the measurement begins
-  const cpuMsBefore = cpuMs();
-  let minute = 0;
-  const timer = setInterval(() => printUsage(`${name}, minute ${++minute}`, cluster), MINUTE_MS);
+/** The load has written its objects, and begins when its input ends. */
+async function runLoad(
+  { contestant, cluster }: Runner,
+  { stdin, nextLine }: Awaited<ReturnType<typeof startGo>>,
+  rttMs: number,
+): Promise<void> {
+  const report = (row: string, value: number) =>
+    contestant.report(`${rttMs} ms apart: ${row}`, value);
+  const memory = () => Math.round(Math.max(...cluster.members.map(residentMebibytes)));
+  const printUsage = () =>
+    console.error(`${contestant.name}: memory ${memory()} MiB, disk ${diskMebibytes(cluster)} MiB`);
+  stdin.end('\n');
+  await nextLine(); // the warm-up is over
+  const usedBefore = cpuMs(cluster);
+  const timer = setInterval(printUsage, MINUTE_MS);
   const result = await nextLine().finally(() => clearInterval(timer));
-  const cpuSeconds = (cpuMs() - cpuMsBefore) / 1000;
-  return new Map([
-    ...latencyFigures(JSON.parse(result) as Latencies),
-    ['CPU of all members, s', cpuSeconds],
-    ['memory of the largest member, MiB', Math.max(...residentMebibytes(cluster))],
-  ]);
-}
-
-/** In ms. */
-type Latencies = Record<keyof typeof KINDS, number[]>;
-
-function* latencyFigures(latencies: Latencies): Iterable<[string, number]> {
-  for (const [kind, row] of Object.entries(KINDS)) {
-    const sorted = Float64Array.from(latencies[kind as keyof Latencies]).sort();
+  for (const [kind, latencies] of Object.entries(JSON.parse(result) as Record<string, number[]>)) {
     for (const [label, part] of Object.entries(PERCENTILES)) {
-      yield [`${row}, ${label} ms`, percentile(sorted, part)];
+      report(`${kind}, ${label} ms`, percentile(latencies, part));
     }
   }
+  report('CPU of all members, s', (cpuMs(cluster) - usedBefore) / 1000);
+  report('memory of the largest member, MiB', memory());
 }
 
-function residentMebibytes({ members }: Cluster): number[] {
-  return members.map(({ pid }) => usageOf(pid).residentBytes / MEBIBYTE);
-}
-
-function printUsage(title: string, cluster: Cluster): void {
-  const list = (values: number[]) => values.map((value) => value.toFixed(0)).join(', ');
-  const disk = cluster.members.map(({ dataDir }) => bytesIn(dataDir) / MEBIBYTE);
-  console.error(`${title}: memory ${list(residentMebibytes(cluster))} MiB; disk ${list(disk)} MiB`);
-}
-
-function bytesIn(directory: string): number {
-  return readdirSync(directory, { recursive: true, encoding: 'utf8' })
-    .map((file) => statSync(join(directory, file), { throwIfNoEntry: false })?.size ?? 0)
-    .reduce((sum, size) => sum + size, 0);
+/** The files of all members. */
+function diskMebibytes({ directory }: Cluster): number {
+  const sizes = readdirSync(directory, { recursive: true, encoding: 'utf8' }).map(
+    (file) => statSync(join(directory, file), { throwIfNoEntry: false })?.size ?? 0,
+  );
+  return Math.round(sum(sizes) / MEBIBYTE);
 }
