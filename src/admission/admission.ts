@@ -31,10 +31,14 @@ const TARGET_DELAY_MS = 500;
 const MIN_WINDOW = 64;
 /** A connection with no other request in a lane may exceed the lane's limits by this factor. */
 const RESERVE_FACTOR = 4 / 3;
-/** For this long after a refusal, a lane may refuse requests as soon as they arrive. */
+/** For this long after a refusal, requests may be refused before they are late. */
 const SHEDDING_MS = 1_000;
-/** While requests are refused, a connection may have unread input for this time. */
+/**
+ * While requests are refused, a connection may have this much unread input for this time. Otherwise
+ * a request may wait until half of its time has passed.
+ */
 const MAX_UNREAD_MS = 300;
+const MAX_UNREAD_BYTES = 8 * 1024;
 /** How long refusals are reported. */
 const REPORT_MS = 30_000;
 
@@ -45,7 +49,6 @@ const REPORT_MS = 30_000;
 export interface AdmittedCall {
   readonly budget?: { readonly owner: Owner; readonly isCancelled: boolean };
   readonly remainingMs?: number;
-  readonly backlogMs?: number;
 }
 
 /** Must be called once when a request has ended. `isDone` is false if it has failed. */
@@ -67,7 +70,8 @@ export class Admission {
   ) as Record<keyof typeof CAPACITIES, Lane>;
   /** The requests of all lanes that were refused. */
   refusedCount = 0;
-  #lastRefusal: { readonly owner: Owner; readonly at: number } | null = null;
+  #refusedOwner = MEMBER;
+  #refusedAt = -Infinity;
 
   constructor(readonly options: AdmissionOptions) {}
 
@@ -76,25 +80,31 @@ export class Admission {
    * a long backlog.
    */
   get shedCaller(): Owner | null {
-    const last = this.#lastRefusal;
-    return last && this.options.clock.now() - last.at < REPORT_MS ? last.owner : null;
+    return this.options.clock.now() - this.#refusedAt < REPORT_MS ? this.#refusedOwner : null;
   }
 
   /**
-   * Whether a request is refused before it is decoded. An overloaded member must catch up with a
-   * connection first, because it cannot see how long a request has waited in the socket.
+   * Whether a request is refused because it has waited too long in its connection. The member then
+   * catches up with the connection, so that the requests behind this one have time to finish.
+   *
+   * @param unreadMs how long the request has waited to be read
+   * @param unreadBytes the input that waits behind it
    */
-  refusesUnread({ budget, backlogMs = 0 }: AdmittedCall, now: number): boolean {
-    if (backlogMs <= MAX_UNREAD_MS || !budget) return false;
-    if (now - (this.#lastRefusal?.at ?? -Infinity) >= SHEDDING_MS) return false;
-    this.refuse(budget.owner, now);
-    return true;
+  refusesUnread(owner: Owner, remainingMs: number, unreadMs = 0, unreadBytes = 0): boolean {
+    if (unreadMs <= MAX_UNREAD_MS) return false;
+    const { clock, requestTimeoutMs } = this.options;
+    const now = clock.now();
+    const isLate = unreadMs > Math.min(remainingMs, requestTimeoutMs / 2);
+    const isFlood = unreadBytes > MAX_UNREAD_BYTES && now - this.#refusedAt < SHEDDING_MS;
+    if (isLate || isFlood) this.refuse(owner, now);
+    return isLate || isFlood;
   }
 
   /** Counts a refusal, and returns its error. */
   refuse(owner: Owner, at: number): Error {
     this.refusedCount++;
-    this.#lastRefusal = { owner, at };
+    this.#refusedOwner = owner;
+    this.#refusedAt = at;
     return this.options.refusal;
   }
 
@@ -123,7 +133,7 @@ interface Waiter {
  * All requests start at once until one takes too long. From then on, a window limits the weight in
  * flight to what the cluster finishes within the target delay. The others wait in a queue in which
  * callers take turns. A request is refused when its turn comes too late for its deadline. While
- * that happens, callers with a long backlog are refused on arrival.
+ * that happens, a caller with a long backlog loses its oldest request for each new one.
  *
  * The window is measured as in TCP: one request at a time is the probe, and a completed request
  * acknowledges all requests that started before it. So a lost request does not occupy the window.
@@ -180,18 +190,19 @@ class Lane {
     if (this.canStart(owner)) return start(this.#begin(owner, weight, now));
 
     const leftMs = this.#timeLeft(call);
-    if (this.#queue.turnsBefore(owner) * this.#meanWeight > this.#maxBacklog(leftMs, now)) {
-      return fail(this.#refuse(owner, now));
-    }
+    const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
     this.#meanWeight += (weight - this.#meanWeight) / (this.#waiters.size + 1);
     this.#waiters.set(++this.#lastId, { budget, weight, deadline: now + leftMs, start, fail });
-    this.#queue.push(owner, this.#lastId);
+    this.#queue.push(owner.path, this.#lastId);
+    if (backlog <= this.#maxBacklog(leftMs, now)) return;
+    // The oldest request has the least time left. So new requests succeed as soon as a flood ends.
+    this.#take(this.#queue.removeOldest(owner.path))?.fail(this.#refuse(owner, now));
   }
 
   /** Whether a request of this owner would start at once. */
   canStart(owner: Owner): boolean {
     if (this.#waiters.size === 0 && this.#hasRoom()) return true;
-    const isIdle = !this.running.find(owner) && this.#queue.turnsBefore(owner) === 0;
+    const isIdle = !this.running.find(owner.path) && this.#queue.turnsBefore(owner.path) === 0;
     return isIdle && this.#hasRoom(RESERVE_FACTOR);
   }
 
@@ -256,7 +267,7 @@ class Lane {
     }
     // Finding the owner's node takes time, and makes no difference while the lane is almost empty.
     const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
-    const node = isCounted ? running.at(owner) : running;
+    const node = isCounted ? running.at(owner.path) : running;
     node.add(weight);
     return (isDone) => {
       node.release(weight);
@@ -296,12 +307,18 @@ class Lane {
     return false;
   };
 
+  /** Returns undefined if the request has expired. */
+  #take(id = 0): Waiter | undefined {
+    const waiter = this.#waiters.get(id);
+    this.#waiters.delete(id);
+    return waiter;
+  }
+
   /** Starts or refuses the request whose turn it is. Returns false if none waits. */
   #startNext(now: number): boolean {
     for (let id = this.#queue.shift(); id !== undefined; id = this.#queue.shift()) {
-      const waiter = this.#waiters.get(id);
+      const waiter = this.#take(id);
       if (!waiter) continue;
-      this.#waiters.delete(id);
       const { budget, weight, deadline, start, fail } = waiter;
       if (budget.isCancelled || deadline <= now) {
         fail(this.admission.options.timeout);

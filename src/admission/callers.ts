@@ -1,12 +1,20 @@
-/**
- * The caller on whose behalf work is done or memory is held. Fairness compares users first, then
- * the hosts of a user, then the connections of a host. The user is null until the client has
- * authenticated, and empty if it does not need to authenticate.
- */
-export type Owner = readonly [user: string | null, host: string, connection: number];
+/** The caller on whose behalf work is done or memory is held. */
+export class Owner {
+  /** Fairness compares users first, then the hosts of a user, then the connections of a host. */
+  readonly path: readonly unknown[];
+
+  /** @param user null until the client has authenticated, and empty if it does not need to */
+  constructor(
+    readonly user: string | null,
+    readonly host: string,
+    readonly connectionId: number,
+  ) {
+    this.path = [user, host, connectionId];
+  }
+}
 
 /** The owner of what a member does for itself. */
-export const MEMBER: Owner = ['', 'member', 0];
+export const MEMBER = new Owner('', 'member', 0);
 
 /**
  * Tracks an amount, such as memory, for all callers together and for each user, host and
@@ -19,7 +27,7 @@ export class CallerTree {
   whole: this | null = null;
   name: unknown = null;
 
-  /** Finds or creates the node for a path such as an `Owner`. It stays until it is removed. */
+  /** Finds or creates the node for a path such as `Owner.path`. It stays until it is removed. */
   at(path: readonly unknown[]): this {
     return path.reduce<this>((whole, name) => whole.parts.get(name) ?? whole.addPart(name), this);
   }

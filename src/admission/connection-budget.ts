@@ -133,7 +133,7 @@ export class ConnectionBudget {
   #onUser(place: Place, { memory }: ServedConnection): void {
     if (!this.#places.has(place.socket)) return;
     this.#change('delete', place);
-    place.user = memory.owner[0];
+    place.user = memory.owner.user;
     this.#change('add', place);
     if (this.#users.amount <= Math.ceil((1 - ENTRANCE_PART) * this.limit)) return;
     const victim = this.#victimFor(place);

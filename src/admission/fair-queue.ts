@@ -30,7 +30,7 @@ export class FairQueue<T> extends CallerTree {
   #usedTurns = 0;
 
   /**
-   * @param path the groups of the item, such as an `Owner`. All paths have the same length
+   * @param path the groups of the item, such as `Owner.path`. All paths have the same length
    * @param isNew false: the item has waited here before, so its groups do not count as new
    */
   push(path: readonly unknown[], item: T, isNew = true, level = 0): void {
@@ -49,6 +49,13 @@ export class FairQueue<T> extends CallerTree {
     if (this.amount === 0) return undefined;
     this.amount--;
     return this.#items.length > 0 ? this.#items.shift() : this.#nextGroup().shift();
+  }
+
+  /** Removes the oldest item with this path. The path must have another item too. */
+  removeOldest(path: readonly unknown[]): T | undefined {
+    const group = this.at(path);
+    group.add(-1);
+    return group.#items.shift();
   }
 
   /** Estimates how many items would be shifted before a new one with this path. */

@@ -1,7 +1,7 @@
 import { every, SystemClock } from '../lib/clock.js';
 import { LimitedLog, type Logger, shortText, silentLogger } from '../lib/logger.js';
 import { withoutPort } from '../net/peer-address.js';
-import { CallerTree, MEMBER, type Owner } from './callers.js';
+import { CallerTree, MEMBER, Owner } from './callers.js';
 import { FairQueue } from './fair-queue.js';
 import { type Task, TurnScheduler, type WorkClass } from './turn-scheduler.js';
 
@@ -161,10 +161,15 @@ export class MemoryBudget {
     return this.reservedBytes <= this.quarterBytes;
   }
 
+  /** Whether connections may receive more input while their earlier input still waits. */
+  get mayReadAhead(): boolean {
+    return this.held.amount < this.quarterBytes / 2;
+  }
+
   /** Starts accounting for a new connection. The connection must close the returned object. */
   open(connection: Evictable, isAuthenticated = !this.#isAuthEnabled()): ConnectionMemory {
     const host = withoutPort(connection.peerAddress);
-    const owner: Owner = [isAuthenticated ? '' : null, host, ++this.#lastId];
+    const owner = new Owner(isAuthenticated ? '' : null, host, ++this.#lastId);
     const memory = new ConnectionMemory(this, connection, owner);
     this.#connections.set(this.#lastId, memory);
     return memory;
@@ -173,7 +178,7 @@ export class MemoryBudget {
   // Methods that ConnectionMemory calls
 
   addWaiter(waiter: Waiter): void {
-    this.#waiters.push(waiter.owner, waiter);
+    this.#waiters.push(waiter.owner.path, waiter);
     this.#startChecking();
   }
 
@@ -184,7 +189,7 @@ export class MemoryBudget {
   }
 
   onClosed({ owner }: ConnectionMemory): void {
-    this.#connections.delete(owner[2]);
+    this.#connections.delete(owner.connectionId);
   }
 
   /** Runs the waiters that have room, in a later turn. */
@@ -215,7 +220,8 @@ export class MemoryBudget {
     }
     // The new queue keeps the order of this search, in which owners that had room came last.
     this.#waiters = new FairQueue();
-    for (const waiter of passed) this.#waiters.push(waiter.owner, waiter, this.#isBacklogFirst);
+    for (const waiter of passed)
+      this.#waiters.push(waiter.owner.path, waiter, this.#isBacklogFirst);
     this.#passed = null;
     if (this.#needsSearch) this.wake();
     return false;
@@ -297,13 +303,13 @@ export class MemoryBudget {
     isEnough: () => boolean,
   ): void {
     const unread = new CallerTree();
-    for (const { owner, reservedBytes } of readers) unread.at(owner).add(reservedBytes);
+    for (const { owner, reservedBytes } of readers) unread.at(owner.path).add(reservedBytes);
     const left = slow.toSorted((a, b) => b.reservedBytes - a.reservedBytes);
     while (!isEnough()) {
       const user = unread.largestPart()?.name;
-      const memory = left.find(({ owner, isClosed }) => owner[0] === user && !isClosed);
+      const memory = left.find(({ owner, isClosed }) => owner.user === user && !isClosed);
       if (!memory) return;
-      unread.at(memory.owner).add(-memory.reservedBytes);
+      unread.at(memory.owner.path).add(-memory.reservedBytes);
       this.#record(memory, 'it does not read its responses');
       memory.evict();
     }
@@ -314,7 +320,7 @@ export class MemoryBudget {
     const { limitBytes } = this;
     const fields = {
       peer: connection.peerAddress,
-      ...(owner[0] ? { user: shortText(owner[0]) } : {}),
+      ...(owner.user ? { user: shortText(owner.user) } : {}),
       bytes: heldBytes + reservedBytes,
       limitBytes,
       reason,
@@ -346,7 +352,7 @@ export class ConnectionMemory {
     readonly connection: Evictable,
     public owner: Owner,
   ) {
-    this.usage = budget.held.at(owner);
+    this.usage = budget.held.at(owner.path);
   }
 
   /** All charges except `reservedBytes`. */
@@ -355,7 +361,7 @@ export class ConnectionMemory {
   }
 
   get isAuthenticated(): boolean {
-    return this.owner[0] !== null;
+    return this.owner.user !== null;
   }
 
   /** Runs work for this connection when it is its turn. */
@@ -381,12 +387,12 @@ export class ConnectionMemory {
    */
   authenticate(user: string): void {
     const { owner } = this;
-    if (owner[0] === user || owner[0] || this.isClosed) return;
+    if (owner.user === user || owner.user || this.isClosed) return;
     const { heldBytes } = this;
     this.#change(-heldBytes, 0);
     this.usage.remove();
-    this.owner = [user, owner[1], owner[2]];
-    this.usage = this.budget.held.at(this.owner);
+    this.owner = new Owner(user, owner.host, owner.connectionId);
+    this.usage = this.budget.held.at(this.owner.path);
     this.#change(heldBytes, 0);
     this.onUser?.();
   }
@@ -402,7 +408,7 @@ export class ConnectionMemory {
       held.amount - (this.isAuthenticated ? unauthenticatedBytes : 0) <=
         MAX_GROWTH_PART * limitBytes ||
       this.heldBytes <= SMALL_CONNECTION_PART * limitBytes ||
-      held.hasLargerRival(this.owner)
+      held.hasLargerRival(this.owner.path)
     );
   }
 

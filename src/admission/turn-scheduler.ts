@@ -117,7 +117,7 @@ export class TurnScheduler implements Slice {
     const end = this.#sliceEnd ?? this.#turnEnd ?? now + TURN_MS - this.#spentMs;
     const mustWait = now >= end || lane.isRunning || lane.queue.amount > 0;
     const hasWorkLeft = mustWait || this.#runSlice(lane, task, end);
-    if (hasWorkLeft) lane.queue.push(owner, { owner, task });
+    if (hasWorkLeft) lane.queue.push(owner.path, { owner, task });
     if (this.#turnEnd !== null) return;
     if (this.#sliceEnd === null) this.#spentMs += lane.tasksPerReading * (this.clock.now() - now);
     if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
@@ -126,7 +126,7 @@ export class TurnScheduler implements Slice {
   /** Like `run`, but never calls `task` before it returns. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
     this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
-    this.#lanes[workClass].queue.push(owner, { owner, task });
+    this.#lanes[workClass].queue.push(owner.path, { owner, task });
   }
 
   /** Runs a generator as a task. Resolves to its result, or rejects with its error. */
@@ -173,7 +173,7 @@ export class TurnScheduler implements Slice {
       const hasWorkLeft = this.#runSlice(lane, next.task, sliceEnd);
       now = this.clock.now();
       lane.queue.charge(Math.max((now - begunAt) / SLICE_MS, hasWorkLeft ? 1 : 0));
-      if (hasWorkLeft) return lane.queue.push(next.owner, next);
+      if (hasWorkLeft) return lane.queue.push(next.owner.path, next);
     }
   }
 

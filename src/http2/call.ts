@@ -29,8 +29,8 @@ export interface Connection extends ChargedConnection {
   readonly peerAddress: string;
   readonly peerCommonName: string | null;
   readonly peerCertificate: PeerCertificate | null;
-  readonly lastReceivedAt: number;
-  readonly backlogMs: number;
+  readonly receivedAt: number;
+  readonly unreadMs: number;
   readonly isSlow: boolean;
   authenticateEarly(call: UnaryContext): void;
   interruptFrame(resume: () => void): void;
@@ -50,6 +50,7 @@ export abstract class Call implements CallContext, SendingCall {
   readonly deadline: number;
   /** Monotonic time in ms. */
   readonly openedAt: number;
+  readonly unreadMs: number;
   /** The client has half-closed the stream. */
   hasEnded = false;
   /** The handler has replied, or the client no longer waits. */
@@ -74,9 +75,10 @@ export abstract class Call implements CallContext, SendingCall {
   ) {
     this.#begunAt = meter.begin();
     this.budget = new CallMemory(connection);
-    this.openedAt = connection.lastReceivedAt;
+    this.openedAt = connection.receivedAt;
+    this.unreadMs = connection.unreadMs;
     this.outgoing = connection.sender.open();
-    this.deadline = head.timeoutMs === Infinity ? Infinity : performance.now() + head.timeoutMs;
+    this.deadline = this.openedAt + head.timeoutMs;
   }
 
   metadata(key: string): string | undefined {
@@ -93,10 +95,6 @@ export abstract class Call implements CallContext, SendingCall {
 
   get peerAddress(): string {
     return this.connection.peerAddress;
-  }
-
-  get backlogMs(): number {
-    return this.connection.backlogMs;
   }
 
   get remainingMs(): number {

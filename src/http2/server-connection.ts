@@ -9,6 +9,7 @@ import {
 } from '../admission/memory-budget.js';
 import type { Task } from '../admission/turn-scheduler.js';
 import { asError } from '../lib/errors.js';
+import { Fifo } from '../lib/fifo.js';
 import { SeededMap } from '../lib/seeded-map.js';
 import { addressOf } from '../net/peer-address.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
@@ -37,8 +38,11 @@ import type { ServerContext } from './server-options.js';
 import { StreamCall } from './stream-call.js';
 import { UnaryCall } from './unary-call.js';
 
-/** The flow control window of a connection, as a multiple of the window of one call. */
-const CONNECTION_WINDOWS = 4;
+/**
+ * The flow control window of a connection. It is large, because the member cannot measure how long
+ * a request has waited in its client.
+ */
+const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
 /** A client that sends no SETTINGS within this time is disconnected. */
 const HANDSHAKE_MS = 30_000;
 /** A call that its client resets within this time counts as a rapid reset (CVE-2023-44487). */
@@ -46,11 +50,8 @@ const RAPID_RESET_MS = 100;
 /** How long the connection may stay half-closed after the server has ended it. */
 const LINGER_MS = 1_000;
 
-/**
- * Node.js reads at most this much at a time, so a chunk of this size indicates that more input is
- * waiting.
- */
-const FULL_CHUNK_BYTES = 64 * 1024;
+/** The memory that a waiting chunk of input needs besides its bytes. */
+const CHUNK_BYTES = 256;
 
 const EMPTY = Buffer.alloc(0);
 
@@ -67,8 +68,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   memory: ConnectionMemory;
   /** The size limit for a message. */
   limit: ReceiveLimit;
-  /** Monotonic time in ms. */
-  lastReceivedAt = performance.now();
+  /** When the input that is being read was received (monotonic time in ms). */
+  receivedAt = 0;
+  /** How long that input has waited to be read. */
+  unreadMs = 0;
+  #lastReceivedAt = performance.now();
   readonly #stream: Duplex;
   readonly #frames = new IncomingFrames(this, (fields) => new RequestHead(fields));
   readonly #output: Output;
@@ -77,6 +81,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   readonly #calls = new SeededMap<number, Call>();
   /** The highest stream id that the client has used. */
   #lastId = 0;
+  /** The highest stream id that was refused because of overload. Its request may still arrive. */
+  #lastShedId = 0;
   /** Received bytes that have not been returned to the client's flow control window yet. */
   #unacknowledgedBytes = 0;
   /**
@@ -87,9 +93,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** Set once `authenticateEarly` has begun its check. */
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that is waiting for this connection's next time slice. */
-  #input: Buffer = EMPTY;
-  /** The monotonic time (ms) since which every chunk has been full. */
-  #behindSince = Infinity;
+  readonly #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
+  /** The memory of that input, without the chunk that is being read. */
+  #unreadBytes = 0;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
   /** The part of `memory` that does not belong to calls. */
@@ -110,7 +116,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
    * destroyed, as monotonic times in ms.
    */
   #pingedAt = 0;
-  #endsAt = this.lastReceivedAt + HANDSHAKE_MS;
+  #endsAt = this.#lastReceivedAt + HANDSHAKE_MS;
 
   /** @param onClosed called once, when the stream is closed */
   constructor(
@@ -150,7 +156,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       [Setting.MAX_HEADER_LIST_SIZE, MAX_HEADER_LIST_BYTES],
       [Setting.MAX_CONCURRENT_STREAMS, server.maxConcurrentStreams],
     ]);
-    this.#control.windowUpdate(0, CONNECTION_WINDOWS * server.windowBytes - DEFAULT_WINDOW);
+    this.#control.windowUpdate(0, CONNECTION_WINDOW_BYTES - DEFAULT_WINDOW);
   }
 
   /**
@@ -178,7 +184,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const isLost = this.#pingedAt > 0 && now - this.#pingedAt >= keepaliveTimeoutMs;
     if (now >= this.#endsAt || isLost) {
       this.#stream.destroy();
-    } else if (this.#pingedAt === 0 && now - this.lastReceivedAt >= keepaliveIntervalMs) {
+    } else if (this.#pingedAt === 0 && now - this.#lastReceivedAt >= keepaliveIntervalMs) {
       this.#pingedAt = now;
       this.#control.ping();
     }
@@ -205,7 +211,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   /** When the connection became idle (monotonic time in ms), or Infinity while it has a call. */
   get idleSince(): number {
-    return this.#calls.size === 0 ? this.lastReceivedAt : Infinity;
+    return this.#calls.size === 0 ? this.#lastReceivedAt : Infinity;
   }
 
   /** Closes the connection at once. The client reconnects before its next call. */
@@ -238,17 +244,13 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     // Count unsent bytes only while the stream is congested, because only then does a `drain` event
     // follow to release them.
     const unsentBytes = this.#output.isCongested ? this.#stream.writableLength : 0;
-    const bytes = this.#frames.heldBytes + this.#input.length + unsentBytes;
+    const bytes = this.#frames.heldBytes + this.#unreadBytes + unsentBytes;
     const more = bytes - this.#ownBytes;
     this.#ownBytes = bytes;
     if (more !== 0) this.memory.add(more);
   }
 
   // For the calls
-
-  get backlogMs(): number {
-    return this.lastReceivedAt - this.#behindSince;
-  }
 
   /** Whether there is enough memory to begin or continue a read whose reply has this size. */
   hasRoom(bytes: number): boolean {
@@ -321,42 +323,63 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   // Input from the client
 
-  #onChunk(chunk: Buffer): void {
+  /**
+   * Keeps receiving while earlier input waits, because the time that a request spends in the socket
+   * cannot be measured. An overloaded member would answer such a request after its deadline.
+   */
+  #onChunk(bytes: Buffer): void {
     if (this.#isClosed) return;
-    this.lastReceivedAt = performance.now();
+    this.#lastReceivedAt = performance.now();
     this.#pingedAt = 0;
-    this.#input = chunk;
-    if (chunk.length < FULL_CHUNK_BYTES) this.#behindSince = Infinity;
-    else this.#behindSince = Math.min(this.#behindSince, this.lastReceivedAt);
-    this.memory.run(this.#readInput);
+    const isScheduled = this.#hasInput;
+    this.#input.push({ bytes, receivedAt: this.#lastReceivedAt });
+    this.#unreadBytes += bytes.length + CHUNK_BYTES;
+    if (!isScheduled) this.memory.run(this.#readInput);
     if (!this.#hasInput) return;
-    this.#stream.pause();
+    if (!this.memory.budget.mayReadAhead) this.#stream.pause();
     this.#countMemory();
   }
 
   get #hasInput(): boolean {
-    return this.#input !== EMPTY || this.#resumeFrame !== null;
+    return !this.#isClosed && (this.#input.length > 0 || this.#resumeFrame !== null);
   }
 
   readonly #readInput: Task = () => {
-    const input = this.#input;
-    const resumeFrame = this.#resumeFrame;
-    let readBytes = input.length;
-    this.#input = EMPTY;
-    this.#resumeFrame = null;
+    const { budget } = this.memory;
     try {
-      if (!this.#isClosed) resumeFrame?.();
-      if (this.#hasInput) readBytes = 0;
-      else if (!this.#isClosed) readBytes = this.#frames.push(input, this.memory.budget.scheduler);
+      while (this.#hasInput) {
+        const resumeFrame = this.#resumeFrame;
+        this.#resumeFrame = null;
+        if (resumeFrame) resumeFrame();
+        else this.#readChunk();
+        if (this.#hasInput && budget.scheduler.isOver) break;
+      }
     } catch (thrown) {
       this.#fail(thrown);
     }
-    // Copy a small remainder, so that its requests do not retain the whole chunk.
-    if (readBytes < input.length) this.#input = viewOrCopy(input, readBytes, input.length);
-    if (!this.#hasInput && this.#stream.isPaused()) this.#stream.resume();
+    if (this.#stream.isPaused() && (!this.#hasInput || budget.mayReadAhead)) this.#stream.resume();
     this.#countMemory();
     return this.#hasInput;
   };
+
+  /** Reads the oldest chunk until it ends or the time slice is over. */
+  #readChunk(): void {
+    const chunk = this.#input.first;
+    if (!chunk) return;
+    const { bytes } = chunk;
+    this.receivedAt = chunk.receivedAt;
+    this.unreadMs = performance.now() - chunk.receivedAt;
+    this.#unreadBytes -= bytes.length;
+    const readBytes = this.#frames.push(bytes, this.memory.budget.scheduler);
+    if (readBytes < bytes.length) {
+      // Copy a small remainder, so that its requests do not retain the whole chunk.
+      chunk.bytes = viewOrCopy(bytes, readBytes, bytes.length);
+      this.#unreadBytes += chunk.bytes.length;
+    } else {
+      this.#input.shift();
+      this.#unreadBytes -= CHUNK_BYTES;
+    }
+  }
 
   onData(
     streamId: number,
@@ -378,6 +401,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const call = this.#calls.get(streamId);
     if (!call) {
       this.#assertWasOpened(streamId);
+      if (streamId <= this.#lastShedId) return;
       this.#frames.guard.onUselessFrame();
       return this.#control.reset(streamId, ErrorCode.STREAM_CLOSED);
     }
@@ -433,8 +457,17 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (Number.isNaN(head.timeoutMs)) {
       return this.#refuse(streamId, isLast, this.#headers.trailersOnly(BAD_TIMEOUT));
     }
-    const { unary, streams, unknownMethod } = this.server;
+    const { unary, streams, unknownMethod, earlyAdmission } = this.server;
     const single = unary.get(head.path);
+    const { memory, unreadMs } = this;
+    const isShed = earlyAdmission
+      .get(head.path)
+      ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, this.#unreadBytes);
+    if (single && isShed) {
+      this.#lastShedId = streamId;
+      single.meter.end(TOO_MANY_REQUESTS.code, single.meter.begin());
+      return this.#refuse(streamId, isLast, this.#headers.trailersOnly(TOO_MANY_REQUESTS));
+    }
     const streaming = streams.get(head.path);
     if (!single && !streaming) {
       return this.#refuse(streamId, isLast, this.#headers.trailersOnly(unknownMethod(head.path)));
@@ -463,7 +496,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   onReset(streamId: number): void {
     const call = this.#calls.get(streamId);
     if (!call) return this.#assertWasOpened(streamId);
-    if (this.lastReceivedAt - call.openedAt < RAPID_RESET_MS) this.#frames.guard.onUselessFrame();
+    if (this.receivedAt - call.openedAt < RAPID_RESET_MS) this.#frames.guard.onUselessFrame();
     this.#forget(call);
     call.cancel();
     this.#closeIfDrained();

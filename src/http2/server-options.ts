@@ -48,6 +48,7 @@ export interface ServerContext extends Required<
   /** Returns the status for a call to a path that has no handler. */
   readonly unknownMethod: (path: string) => CallStatus;
   readonly authenticate: ServiceTable['authenticate'];
+  readonly earlyAdmission: NonNullable<ServiceTable['earlyAdmission']>;
   readonly limit: ReceiveLimit;
   readonly outputs: OutputPool;
 }

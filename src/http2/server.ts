@@ -69,6 +69,7 @@ export class GrpcServer {
       streams,
       unknownMethod: unknownMethodStatuses([...unary.keys(), ...streams.keys()]),
       authenticate: tables.find((table) => table.authenticate)?.authenticate,
+      earlyAdmission: new Map(tables.flatMap(({ earlyAdmission = [] }) => [...earlyAdmission])),
       limit: new ReceiveLimit(maxRequestBytes),
       outputs: new OutputPool(),
     };

@@ -208,6 +208,8 @@ export interface RequestContext extends RequestProgress {
    * that still waits for a leader at the deadline is dropped.
    */
   readonly remainingMs?: number;
+  /** See `CallContext`. */
+  readonly unreadMs?: number;
   /** Absent: the member makes the request itself. */
   readonly budget?: CallBudget;
   /** Set while the call is traced. Called with the name of each step. */

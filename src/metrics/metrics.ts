@@ -182,7 +182,7 @@ function addConsensus(out: MetricsText, status: MemberStatus, meters: MemberMete
   out.gauge(
     'raftkv_shed_caller',
     'The address of the latest such request, for 30 s.',
-    shedCaller ? [[{ host: shedCaller[1] }, 1]] : [],
+    shedCaller ? [[{ host: shedCaller.host }, 1]] : [],
   );
   const { slow, failed } = meters.readIndexes;
   out.counter(

@@ -1,4 +1,5 @@
 import type { PeerCertificate } from 'node:tls';
+import type { Admission } from '../admission/admission.js';
 import { MEMBER, type Owner } from '../admission/callers.js';
 import { EtcdError, Status } from './status.js';
 
@@ -121,11 +122,8 @@ export interface CallContext extends RequestProgress {
   readonly peerAddress: string;
   /** Milliseconds until the deadline; Infinity without one. */
   readonly remainingMs: number;
-  /**
-   * How long the member has been lagging behind in reading the connection. Zero or negative if it
-   * is not lagging.
-   */
-  readonly backlogMs?: number;
+  /** How long the call waited in its connection before the member read it. */
+  readonly unreadMs?: number;
   /**
    * The authenticated user, or null if the caller is not authenticated. While authentication is
    * enabled, the authorize interceptor sets it, and does so again for each message of a stream.
@@ -204,4 +202,6 @@ export interface ServiceTable {
    * `onAuthenticated` if they are valid. Returns a function that cancels the check.
    */
   readonly authenticate?: (context: UnaryContext) => () => void;
+  /** The admission control that may refuse calls of a method before their requests are read. */
+  readonly earlyAdmission?: ReadonlyMap<string, Pick<Admission, 'refusesUnread'>>;
 }

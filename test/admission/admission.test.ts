@@ -2,7 +2,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MAX_WEIGHT } from '../../src/admission/admission.js';
-import type { Owner } from '../../src/admission/callers.js';
+import { Owner } from '../../src/admission/callers.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
@@ -14,8 +14,8 @@ import { Deployment } from '../member/self-managed-cluster.js';
 import type { Host } from '../simulation/cluster.js';
 
 const DEADLINE_MS = 2000;
-const BUSY: Owner = ['', '10.0.0.1', 1];
-const QUIET: Owner = ['', '10.0.0.1', 2];
+const BUSY = new Owner('', '10.0.0.1', 1);
+const QUIET = new Owner('', '10.0.0.1', 2);
 const REFUSED = 'MEMBER_TOO_MANY_REQUESTS';
 
 type Request = (member: Member, call: RequestContext) => Promise<unknown>;
@@ -104,15 +104,11 @@ test('a flood delays neither a quiet client, nor the leases and locks of its own
   const renew: Request = async (_, call) =>
     assert.equal((await member.leaseKeepAlive(id, call)).ttlSeconds, 5);
   const { term } = member;
-  const refusesUnread = (backlogMs: number) =>
-    member.admission.refusesUnread(
-      { budget: MEMBER_BUDGET, backlogMs },
-      Member.inspect(member).context.clock.now(),
-    );
-  assert.equal(refusesUnread(1000), false);
+  const refusesUnread = (bytes: number) => member.admission.refusesUnread(BUSY, 1500, 500, bytes);
+  assert.equal(refusesUnread(100_000), false);
   const flood = offer(put, 1000, 8);
   await sim.pass(3000);
-  assert.deepEqual([refusesUnread(0), refusesUnread(1000)], [false, true]);
+  assert.deepEqual([refusesUnread(0), refusesUnread(100_000)], [false, true]);
   await assertAllOk(offer(put, 10, 5, QUIET), offer(unlock, 10, 5), offer(renew, 1, 5));
   assert.ok((await sim.finish('the flood', flood)).includes(REFUSED));
   assert.equal(member.term, term);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { MEMBER, type Owner } from '../../src/admission/callers.js';
+import { MEMBER, Owner } from '../../src/admission/callers.js';
 import {
   GETS_PER_READING,
   TURN_MS,
@@ -77,9 +77,11 @@ test('a class that overruns the turn does not starve a later one', () => {
 
 test('users get equal time, whatever the number and the size of their tasks', () => {
   const { add, flood, turn } = start();
-  for (let connection = 0; connection < 100; connection++) flood('bob', ['bob', 'a', connection]);
-  for (let tasks = 0; tasks < 10_000; tasks++) add('input', 'alice', 1 / 8, ['alice', 'a', 100]);
-  for (let tasks = 0; tasks < 100; tasks++) add('input', 'carol', 20, ['carol', 'a', 101]);
+  for (let connection = 0; connection < 100; connection++)
+    flood('bob', new Owner('bob', 'a', connection));
+  for (let tasks = 0; tasks < 10_000; tasks++)
+    add('input', 'alice', 1 / 8, new Owner('alice', 'a', 100));
+  for (let tasks = 0; tasks < 100; tasks++) add('input', 'carol', 20, new Owner('carol', 'a', 101));
   const all = Array.from({ length: 100 }, turn).flat();
   const times = [count(all, 'bob'), count(all, 'alice') / 8, count(all, 'carol') * 20];
   assert.ok(Math.max(...times) - Math.min(...times) <= 20 && times[0]! > 100, times.join());
@@ -87,9 +89,10 @@ test('users get equal time, whatever the number and the size of their tasks', ()
 
 test('a new connection does not wait for a round of the busy ones', () => {
   const { add, flood, turn } = start();
-  for (let connection = 0; connection < 100; connection++) flood('busy', ['', 'a', connection]);
+  for (let connection = 0; connection < 100; connection++)
+    flood('busy', new Owner('', 'a', connection));
   Array.from({ length: 300 }, turn);
-  add('input', 'new', 1, ['', 'a', 100]);
+  add('input', 'new', 1, new Owner('', 'a', 100));
   assert.ok([...turn(), ...turn()].includes('new'));
 });
 
@@ -118,8 +121,8 @@ test('a task runs inside one of another class, but not of its own', () => {
 
 test('callers without credentials get a quarter of the time of a user', () => {
   const { flood, turn } = start();
-  flood('stranger', [null, 'a', 1]);
-  flood('alice', ['alice', 'a', 2]);
+  flood('stranger', new Owner(null, 'a', 1));
+  flood('alice', new Owner('alice', 'a', 2));
   const done = Array.from({ length: 100 }, turn).flat();
   assert.equal(Math.round(count(done, 'alice') / count(done, 'stranger')), 4);
 });

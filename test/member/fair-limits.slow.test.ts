@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Owner } from '../../src/admission/callers.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { promised, type RequestContext } from '../../src/member/api.js';
 import type { MemberError } from '../../src/member/errors.js';
@@ -26,9 +27,9 @@ for (const [kind, request] of Object.entries(requests)) {
     const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
     const refused = new Set<string>();
     const send = (user: string, connection: number): void =>
-      void request(member, { budget: { ...MEMBER_BUDGET, owner: [user, 'a', connection] } }).catch(
-        ({ code }: MemberError) => code === 'MEMBER_TOO_MANY_REQUESTS' && refused.add(user),
-      );
+      void request(member, {
+        budget: { ...MEMBER_BUDGET, owner: new Owner(user, 'a', connection) },
+      }).catch(({ code }: MemberError) => code === 'MEMBER_TOO_MANY_REQUESTS' && refused.add(user));
     for (let round = 0; round < 1000 && refused.size === 0; round++) {
       for (let connection = 0; connection < 100; connection++) send('bob', connection);
       await settle();
@@ -42,7 +43,7 @@ for (const [kind, request] of Object.entries(requests)) {
 /** Sends puts, and returns a list that gets `done` or the code of the error for each. */
 function putsOf(member: Member, user: string | null, count: number): string[] {
   const outcomes: string[] = [];
-  const call = { budget: { ...MEMBER_BUDGET, owner: [user, 'a', 1] as const } };
+  const call = { budget: { ...MEMBER_BUDGET, owner: new Owner(user, 'a', 1) } };
   for (let sent = 0; sent < count; sent++) {
     member.propose(CommandKind.put, LARGE_PUT, call, (error) =>
       outcomes.push((error as MemberError | null)?.code ?? 'done'),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { CAPACITIES } from '../../src/admission/admission.js';
-import type { Owner } from '../../src/admission/callers.js';
+import { Owner } from '../../src/admission/callers.js';
 import { SLICE_MS, TURN_MS } from '../../src/admission/turn-scheduler.js';
 import { CommandKind } from '../../src/kv/commands.js';
 import { Mvcc } from '../../src/kv/mvcc.js';
@@ -31,7 +31,7 @@ class Caller implements CallBudget {
   readonly waiting: (() => void)[] = [];
 
   constructor(connection = 0, user = '') {
-    this.owner = [user, '10.0.0.7', connection];
+    this.owner = new Owner(user, '10.0.0.7', connection);
   }
 
   onAuthenticated(): void {}

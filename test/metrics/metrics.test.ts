@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { readFileSync, statSync } from 'node:fs';
 import { test } from 'node:test';
+import { Owner } from '../../src/admission/callers.js';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse } from 'yaml';
 import { ConnectionBudget } from '../../src/admission/connection-budget.js';
@@ -49,7 +50,7 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
 
 const initialMeters: MemberMeters = {
   shedRequests: 0,
-  shedCaller: ['', '10.0.0.7', 1],
+  shedCaller: new Owner('', '10.0.0.7', 1),
   recentLeaders: [],
   automaticRestore: undefined,
   leaderChanges: 0,

@@ -1,6 +1,7 @@
 import type { RequestListener } from 'node:http';
 import type { Socket } from 'node:net';
 import { setTimeout as sleep } from 'node:timers/promises';
+import { Owner } from '../../admission/callers.js';
 import type { ConnectionBudget } from '../../admission/connection-budget.js';
 import { MemoryBudget } from '../../admission/memory-budget.js';
 import { GrpcServer } from '../../http2/server.js';
@@ -96,7 +97,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);
     if (isGrpc) await serving;
-    budget.scheduler.run('input', [null, remoteAddressOf(socket) ?? '', 0], () => {
+    budget.scheduler.run('input', new Owner(null, remoteAddressOf(socket) ?? '', 0), () => {
       socket.off('error', drop);
       if (socket.destroyed) return false;
       const connection = isGrpc ? server.accept(socket, commonName) : http.accept(socket);

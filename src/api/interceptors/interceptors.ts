@@ -82,6 +82,7 @@ export class Interceptors {
 
   /** Wraps all handlers of `table`. */
   wrap({ unary, streams }: ServiceTable): ServiceTable {
+    const { admission } = this.parts.member;
     return {
       unary: new Map(
         [...unary].map(([path, handler]) => [path, this.#unary(methodAt(path), handler)]),
@@ -90,18 +91,19 @@ export class Interceptors {
         [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
       ),
       authenticate: (call) => this.parts.authorizer.authenticate(call),
+      // A transaction may release a lock, so it must be decoded before it can be refused.
+      earlyAdmission: new Map([
+        [KVService.Put.path, admission],
+        [KVService.Range.path, admission],
+      ]),
     };
   }
 
   #unary(method: Method, handle: UnaryHandler): UnaryHandler {
     const { member, authorizer, audit, tracing, clock, logger } = this.parts;
     const expectedMs = method.blocking ? Infinity : this.parts.slowRequestMs;
-    const isNeverUrgent = method === KVService.Put || method === KVService.Range;
     return (request, call, reply) => {
       const begunAt = clock.now();
-      if (isNeverUrgent && member.admission.refusesUnread(call, begunAt)) {
-        return reply(TOO_MANY_REQUESTS);
-      }
       const idleMsBefore = this.#slowRequests.idleMsAt(begunAt);
       const endTrace = tracing?.begin(method, call);
       const end: UnaryReply = (failure, response) => {

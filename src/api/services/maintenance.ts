@@ -174,9 +174,9 @@ export function snapshotHandler(
   const open = new CallerTree();
   return responseStream(MaintenanceService.Snapshot, logger, async (_request, send, { budget }) => {
     // The last two slots are reserved for callers that hold fewer snapshots than another caller.
-    const limit = open.hasLargerRival(budget.owner) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
+    const limit = open.hasLargerRival(budget.owner.path) ? MAX_SNAPSHOTS : MAX_SNAPSHOTS - 2;
     if (open.amount >= limit) throw new StatusError(TOO_MANY_REQUESTS);
-    const usage = open.at(budget.owner);
+    const usage = open.at(budget.owner.path);
     usage.add(1);
     try {
       const isConfirmed = await catchUp(member, { budget });

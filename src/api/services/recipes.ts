@@ -17,7 +17,7 @@ import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { Credentials, KeyChange, LeaseId, MemberApi } from '../../member/api.js';
+import type { KeyChange, LeaseId, MemberApi } from '../../member/api.js';
 import { KVService, LeaseService, type RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import {
   type CallBudget,
@@ -56,7 +56,6 @@ export interface RecipeParts {
 
 /** The key space for one call. */
 export class RecipeStore implements QueueStore {
-  readonly #caller: Credentials | null;
   /**
    * These requests are charged to the client's call, but they continue if that call is cancelled.
    */
@@ -65,20 +64,21 @@ export class RecipeStore implements QueueStore {
   /** @param signal ends the waiting for keys */
   constructor(
     private readonly parts: RecipeParts,
-    { caller = null, budget }: CallContext,
+    private readonly context: CallContext,
     private readonly signal: AbortSignal,
   ) {
-    this.#caller = caller;
-    this.#budget = { ...MEMBER_BUDGET, owner: budget.owner };
+    this.#budget = { ...MEMBER_BUDGET, owner: context.budget.owner };
   }
 
   get isUpToDate(): boolean {
     return this.parts.member.isUpToDate;
   }
 
+  /** By default, a request does not start after the deadline of the client's call. */
   async call<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
+    timeoutMs = this.context.remainingMs,
   ): Promise<Response> {
     const { services, clock } = this.parts;
     const bytes = toBuffer(method.request.encode(request));
@@ -86,7 +86,7 @@ export class RecipeStore implements QueueStore {
       services.unary(
         method.path,
         bytes,
-        new LocalCall(clock, this.#budget, this.#caller),
+        new LocalCall(clock, this.#budget, this.context.caller ?? null, timeoutMs),
         (failure, reply) => {
           if (failure) reject(new ChannelError(failure.code, failure.message));
           else resolve(reply as Uint8Array);
@@ -96,8 +96,8 @@ export class RecipeStore implements QueueStore {
     return method.response.decode(toBuffer(response));
   }
 
-  txn(txn: Txn): Promise<TxnResponse> {
-    return this.call(KVService.Txn, txn) as Promise<TxnResponse>;
+  txn(txn: Txn, timeoutMs?: number): Promise<TxnResponse> {
+    return this.call(KVService.Txn, txn, timeoutMs) as Promise<TxnResponse>;
   }
 
   /** Executes `request` unless the key was deleted after `createRevision`. */
@@ -133,7 +133,7 @@ export class RecipeStore implements QueueStore {
     isLast: (event: KeyChange) => boolean,
   ): Promise<void> {
     const { signal } = this;
-    const caller = this.#caller;
+    const { caller = null } = this.context;
     const { member } = this.parts;
     const range = { key: keyOf(toBuffer(key)), rangeEnd: keyOf(toBuffer(rangeEnd)) };
     const checkPermission = () =>
@@ -311,10 +311,8 @@ export class Recipes {
     };
     const remove = found ? opTxn({ compare: [isOldest], failure: [opDelete(key)] }) : opDelete(key);
     try {
-      await store.txn({
-        compare: [compare(key, 'modRevision', '=', modRevision)],
-        success: [remove],
-      });
+      const isUnchanged = compare(key, 'modRevision', '=', modRevision);
+      await store.txn({ compare: [isUnchanged], success: [remove] }, Infinity);
     } catch (thrown) {
       this.parts.logger.warn(
         { err: asError(thrown) },

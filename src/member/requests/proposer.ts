@@ -5,10 +5,11 @@ import type { KvError } from '../../kv/errors.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
 import type { RaftNode } from '../../raft/node.js';
+import { MEMBER_BUDGET } from '../../rpc/handlers.js';
 import { type Done, type RequestContext, TRUSTED } from '../api.js';
 import { AS_ROOT, withRevision } from '../auth.js';
 import type { MemberContext } from '../context.js';
-import type { MemberError } from '../errors.js';
+import { type MemberError, OVERLOADED } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { leaving, type PendingProposals, writeRefusal } from './proposals.js';
 import { metricNameOf, type RequestDurations } from './request-durations.js';
@@ -89,7 +90,11 @@ export class Proposer {
       this.#send(sequence, payload, call, deadline);
     };
     const lane = admission.lanes[isUrgent(kind, decoded) ? 'urgentWrites' : 'writes'];
-    const factor = call.budget?.owner[0] === null ? UNAUTHENTICATED_FACTOR : 1;
+    const { budget: { owner } = MEMBER_BUDGET, remainingMs = Infinity, unreadMs } = call;
+    if (lane === admission.lanes.writes && admission.refusesUnread(owner, remainingMs, unreadMs)) {
+      return this.#refuse(OVERLOADED, done);
+    }
+    const factor = owner.user === null ? UNAUTHENTICATED_FACTOR : 1;
     const weight =
       factor * weighWrite(cost, request.length / (LOG_PART * raft.maxUncommittedBytes));
     lane.enter(call, weight, now, start, (error) => {

@@ -41,7 +41,7 @@ export function ownFindings(
   ];
 }
 
-function shedding([user, host]: Owner): Finding {
+function shedding({ user, host }: Owner): Finding {
   const caller = user ? `the user ${shortText(user)} at ${host}` : host;
   return finding('SHEDDING_LOAD', `overloaded, refuses requests of ${caller}`);
 }

@@ -400,7 +400,7 @@ export class WatchHub {
     }
     watch.state = 'unsynced';
     this.#unsynced.add(watch);
-    this.#queue.push(watch.request.owner ?? MEMBER, watch);
+    this.#queue.push((watch.request.owner ?? MEMBER).path, watch);
     this.mayHaveWork.notifyAll();
   }
 

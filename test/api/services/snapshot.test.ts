@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { Owner } from '../../../src/admission/callers.js';
 import { setImmediate as turn } from 'node:timers/promises';
 import { snapshotHandler } from '../../../src/api/services/maintenance.js';
 import { bboltChunks } from '../../../src/backup/format/bbolt.js';
@@ -21,7 +22,7 @@ function ask(
   user = '',
 ) {
   const call = new TestCall();
-  call.budget = { ...MEMBER_BUDGET, owner: [user, '10.0.0.7', 1] };
+  call.budget = { ...MEMBER_BUDGET, owner: new Owner(user, '10.0.0.7', 1) };
   const listener = handler(stream, call);
   listener.onMessage(Buffer.alloc(0));
   return { stream, listener };

@@ -1,0 +1,105 @@
+// Admission control as clients see it, over each way to reach a real member.
+import assert from 'node:assert/strict';
+import { test, type TestContext } from 'node:test';
+import { MAX_WEIGHT } from '../../src/admission/admission.js';
+import { Gateway } from '../../src/api/gateway/gateway.js';
+import { httpRoutes } from '../../src/api/http/routes.js';
+import { clientServices } from '../../src/api/services.js';
+import { silentLogger as logger } from '../../src/lib/logger.js';
+import { CallMeters } from '../../src/rpc/call-meters.js';
+import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
+import { LockService } from '../../src/rpc/generated/v3lockpb.js';
+import { MEMBER_BUDGET, type UnaryHandler } from '../../src/rpc/handlers.js';
+import { EtcdError } from '../../src/rpc/status.js';
+import { MAX_REQUEST_BYTES, serve } from '../api/server.js';
+import { callOf, duplexPair, largeWindow, opening, RawClient } from '../http2/raw-client.js';
+import { grpcServer } from '../http2/served.js';
+import { stopTime } from '../manual-clock.js';
+import { put, startLeader } from '../member/support.js';
+import { memoryChannel } from '../memory-channel.js';
+import { until } from '../until.js';
+
+const { DeleteRange, Put, Range, Txn } = KVService;
+const PUT = Put.request.encode({ key: 'k' });
+
+async function start(t: TestContext) {
+  const { member, clock } = await startLeader(t);
+  return { member, clock, tables: clientServices(member, logger, { clock }).tables };
+}
+
+test('a member that is behind with reading refuses what it would answer late, but releases locks', async (t) => {
+  const { tables } = await start(t);
+  const time = stopTime(t);
+  const range = tables.findLast(({ unary }) => unary.has(Range.path))!.unary.get(Range.path)!;
+  const slowRange: UnaryHandler = (...call) => {
+    time.jump(5);
+    range(...call);
+  };
+  const slow = { unary: new Map([[Range.path, slowRange]]), streams: new Map() };
+  const [near, far] = duplexPair();
+  grpcServer({ tables: [...tables, slow] }).accept(near);
+  t.after(() => near.destroy());
+  const client = new RawClient(far);
+  client.send(opening, largeWindow);
+  const calls: Buffer[] = [];
+  /** Returns the stream id. */
+  const add = (path: string, request: Uint8Array): number =>
+    2 * calls.push(callOf(2 * calls.length + 1, path, request, ['grpc-timeout', '2S'])) - 1;
+
+  const sentAt = time.now();
+  const get = Range.request.encode({ key: 'k', serializable: true });
+  const gets = Array.from({ length: 1000 }, () => add(Range.path, get));
+  const update = add(Txn.path, Txn.request.encode({ success: [putOf('k')] }));
+  const unlock = add(DeleteRange.path, DeleteRange.request.encode({ key: 'lock' }));
+  client.send(...calls);
+  assert.equal((await client.outcome(unlock)).status, 0);
+  assert.ok(time.now() - sentAt < 2000, 'the member has worked on calls after their deadline');
+  assert.equal((await client.outcome(update)).message, EtcdError.tooManyRequests);
+  assert.equal((await client.outcome(gets[150]!)).status, 0);
+  assert.equal((await client.outcome(gets[999]!)).message, EtcdError.tooManyRequests);
+  const afterwards = add(Range.path, get);
+  client.send(calls.at(-1)!);
+  assert.equal((await client.outcome(afterwards)).status, 0);
+});
+
+const putOf = (key: string) => ({ request: { case: 'requestPut', value: { key } } }) as const;
+
+test('calls of the gateway, of embedded nodes and of Lock wait in the lane, and cost nothing once late', async (t) => {
+  const { member, clock, tables } = await start(t);
+  const gateway = new Gateway({
+    tables,
+    maxRequestBytes: MAX_REQUEST_BYTES,
+    meters: new CallMeters(),
+    logger,
+  });
+  const http = httpRoutes({ member, logger, version: '1.2.3', gateway });
+  const { hostAndPort } = await serve({ tables, http });
+  const { channel } = memoryChannel(tables, clock);
+  t.after(() => channel.close());
+  await member.leaseGrant(3600, 1n);
+  const { revision } = member;
+  let leave = (_isDone: boolean): void => undefined;
+  const call = { budget: MEMBER_BUDGET };
+  const { writes } = member.admission.lanes;
+  writes.enter(call, 2 * MAX_WEIGHT, clock.now(), (given) => (leave = given), assert.fail);
+  const enter = t.mock.method(writes, 'enter');
+
+  const lock = LockService.Lock.request.encode({ name: 'lock', lease: 1n });
+  const late = [
+    assert.rejects(channel.unary({ path: Put.path, timeoutMs: 100 }, PUT)),
+    assert.rejects(channel.unary({ path: LockService.Lock.path, timeoutMs: 100 }, lock)),
+  ];
+  const patient = fetch(`http://${hostAndPort}/v3/kv/put`, {
+    method: 'POST',
+    body: '{"key":"aw=="}',
+  });
+  await until('all three wait', () => enter.mock.callCount() === 3);
+  await clock.run(200);
+  await Promise.all(late);
+  assert.equal(member.revision, revision);
+
+  leave(true);
+  assert.equal((await patient).status, 200);
+  await put(member, 'last');
+  assert.equal(member.revision, revision + 2);
+});
