@@ -1,23 +1,15 @@
 import { render } from 'preact';
-import { useEffect, useState } from 'preact/hooks';
-import { needsLogin, session } from './data/api.js';
-import {
-  clusterError,
-  colorFor,
-  keepClusterFresh,
-  leader,
-  summary,
-  titleFor,
-} from './data/cluster.js';
-import { isReadOnly } from './data/settings.js';
+import { useEffect } from 'preact/hooks';
+import { logIn, needsLogin, session } from './data/api.js';
+import { cluster, colorFor, followCluster, leader, titleFor, verdict } from './data/cluster.js';
 import { KeysPage } from './pages/keys.js';
 import { LeasesPage } from './pages/leases.js';
 import { LocksPage } from './pages/locks.js';
 import { OverviewPage } from './pages/overview.js';
 import { UsersPage } from './pages/users.js';
 import { WatchPage } from './pages/watch.js';
-import { Dialog } from './parts/dialog.js';
-import { Login } from './parts/login.js';
+import { closeDialog, Dialog, Field, Form, isReadOnly, openDialog } from './parts/dialog.js';
+import { useFollowed } from './parts/hooks.js';
 import { Link, linkTo, navigate, page } from './router.js';
 
 const PAGES = [
@@ -30,12 +22,11 @@ const PAGES = [
 ] as const;
 
 function Console() {
-  const [showsHelp, setShowsHelp] = useState(false);
-  useShortcuts(() => setShowsHelp(true));
   const current = PAGES.find(({ name }) => name === page.value);
   useEffect(() => {
     document.title = current && current.name !== '' ? `${current.title} – raftkv` : 'raftkv';
-  }, [current]);
+    closeDialog();
+  }, [current, needsLogin.value]);
   return (
     <>
       <header class="top">
@@ -51,7 +42,7 @@ function Console() {
         </nav>
         <span class="space" />
         {isReadOnly && <span class="tag">read-only</span>}
-        <ClusterState />
+        {!needsLogin.value && <ClusterState />}
         {session.value && (
           <button class="quiet" title="Log out" onClick={() => (session.value = null)}>
             {session.value.user} ✕
@@ -59,35 +50,47 @@ function Console() {
         )}
       </header>
       <main>{needsLogin.value ? <Login /> : current ? <current.Page /> : <UnknownPage />}</main>
-      {showsHelp && <Shortcuts onClose={() => setShowsHelp(false)} />}
+      {openDialog.value && <Dialog {...openDialog.value} />}
     </>
   );
 }
 
-/** The state of the cluster in a few words, on every page. */
+/** Polls the state of the cluster for all pages, and shows it in a few words. */
 function ClusterState() {
-  if (needsLogin.value) return null;
-  if (clusterError.value !== null) {
+  const { failure } = useFollowed(followCluster, [openDialog.value]);
+  if (failure || !cluster.value) {
     return (
-      <span class="tag bad" role="status">
-        {clusterError.value}
+      <span class={failure ? 'tag bad' : 'tag'} role="status">
+        {failure ?? 'Connecting …'}
       </span>
     );
   }
-  const state = summary.value;
+  const { summary } = verdict.value;
   return (
-    <span class={`tag ${state ? colorFor(state) : ''}`} role="status" title={state?.message}>
-      {state
-        ? `${titleFor(state)}${leader.value ? ` · ${leader.value.name} leads` : ''}`
-        : 'Connecting …'}
+    <span class={`tag ${colorFor(summary)}`} role="status" title={summary.message}>
+      {titleFor(summary)}
+      {leader.value && ` · leader: ${leader.value.name}`}
     </span>
+  );
+}
+
+/** Shown instead of the page when the cluster requires authentication. */
+function Login() {
+  return (
+    <div class="login card">
+      <h1>Log in</h1>
+      <Form action="Log in" onSubmit={({ name = '', password = '' }) => logIn(name, password)}>
+        <Field label="User" name="name" autofocus autocomplete="username" />
+        <Field label="Password" name="password" type="password" autocomplete="current-password" />
+      </Form>
+    </div>
   );
 }
 
 function UnknownPage() {
   return (
     <div class="page">
-      <h1>There is no such page</h1>
+      <h1>Page not found</h1>
       <p>
         <Link to={linkTo('')}>Go to the overview</Link>
       </p>
@@ -95,70 +98,53 @@ function UnknownPage() {
   );
 }
 
-const SHORTCUTS: readonly (readonly [string, string])[] = [
+const SHORTCUTS = [
   ['/', 'Search'],
   ['↑ ↓', 'Move through the tree of keys'],
   ['→ ←', 'Open or close a folder'],
   ['Enter', 'Show the key'],
   ['Ctrl S', 'Save the value'],
   ['Esc', 'Close the key or the dialog'],
-  ['1 … 6', 'Change the page'],
-  ['?', 'This list'],
+  ['1 … 6', 'Go to a page'],
+  ['?', 'Show this list'],
 ];
 
-function Shortcuts({ onClose }: { readonly onClose: () => void }) {
+function Shortcuts() {
   return (
-    <Dialog title="Keyboard shortcuts" onClose={onClose}>
-      <dl class="shortcuts">
-        {SHORTCUTS.map(([key, meaning]) => (
-          <div key={key}>
-            <dt>
-              <kbd>{key}</kbd>
-            </dt>
-            <dd>{meaning}</dd>
-          </div>
-        ))}
-      </dl>
-    </Dialog>
+    <dl class="shortcuts">
+      {SHORTCUTS.map(([key, meaning]) => (
+        <div key={key}>
+          <dt>
+            <kbd>{key}</kbd>
+          </dt>
+          <dd>{meaning}</dd>
+        </div>
+      ))}
+    </dl>
   );
 }
 
 /**
- * An element with `data-shortcut` is focused, or clicked if it is a button, when its key is
- * pressed.
+ * Handles the keyboard shortcuts. An element with `data-shortcut` is focused, or clicked if it is a
+ * button, when its key is pressed.
  */
-function useShortcuts(onHelp: () => void): void {
-  useEffect(() => {
-    const onKeyDown = (event: KeyboardEvent): void => {
-      const target = event.target as HTMLElement;
-      const isTyping = target.matches('input, textarea, select');
-      if (
-        event.ctrlKey ||
-        event.metaKey ||
-        event.altKey ||
-        document.querySelector('dialog[open]')
-      ) {
-        return;
-      }
-      if (isTyping) {
-        if (event.key === 'Escape') target.blur();
-        return;
-      }
-      const element = document.querySelector<HTMLElement>(
-        `[data-shortcut="${CSS.escape(event.key)}"]`,
-      );
-      const chosen = PAGES[Number(event.key) - 1];
-      if (event.key === '?') onHelp();
-      else if (element instanceof HTMLButtonElement) element.click();
-      else if (element) element.focus();
-      else if (chosen) navigate(linkTo(chosen.name));
-      else return;
-      event.preventDefault();
-    };
-    document.addEventListener('keydown', onKeyDown);
-    return () => document.removeEventListener('keydown', onKeyDown);
-  }, []);
+function onKeyDown(event: KeyboardEvent): void {
+  const { key } = event;
+  if (event.ctrlKey || event.metaKey || event.altKey || openDialog.value) return;
+  const target = event.target as HTMLElement;
+  if (target.matches('input, textarea, select')) {
+    if (key === 'Escape') target.blur();
+    return;
+  }
+  const element = document.querySelector<HTMLElement>(`[data-shortcut="${CSS.escape(key)}"]`);
+  const chosen = PAGES[Number(key) - 1];
+  if (key === '?') openDialog.value = { title: 'Keyboard shortcuts', children: <Shortcuts /> };
+  else if (element instanceof HTMLButtonElement) element.click();
+  else if (element) element.focus();
+  else if (chosen) navigate(linkTo(chosen.name));
+  else return;
+  event.preventDefault();
 }
 
-void keepClusterFresh();
+document.addEventListener('keydown', onKeyDown);
 render(<Console />, document.body);

@@ -14,7 +14,7 @@ const BASE = new URL('.', import.meta.url).pathname;
 /** For example `keys`. Empty: the overview. */
 export const page = computed(() => address.value.pathname.slice(BASE.length).replace(/\/$/, ''));
 
-export type Parameters = Readonly<Record<string, string | null>>;
+type Parameters = Readonly<Record<string, string | null>>;
 
 /** Parameters that are null or empty are omitted. */
 export function linkTo(name: string, parameters: Parameters = {}): string {
@@ -51,7 +51,7 @@ interface LinkProps {
 }
 
 /** A link that changes the page without loading it again. */
-export function Link({ to, children, isCurrent = false, ...rest }: LinkProps) {
+export function Link({ to, children, isCurrent, ...rest }: LinkProps) {
   const onClick = (event: MouseEvent): void => {
     if (event.ctrlKey || event.metaKey || event.shiftKey || event.button !== 0) return;
     event.preventDefault();

@@ -173,7 +173,7 @@ test(
     const value = page.getByRole('textbox', { name: 'Value' });
     await value.fill('mine');
     await client.put('/config/limit', 'theirs');
-    const conflict = page.getByRole('alert').filter({ hasText: 'Somebody changed this key' });
+    const conflict = page.getByRole('alert').filter({ hasText: 'Another client changed this key' });
     await conflict.getByText('theirs').first().waitFor();
     assert.ok(await page.getByRole('button', { name: 'Save' }).isDisabled());
     assert.equal((await client.get('/config/limit'))?.value, 'theirs');
@@ -183,6 +183,48 @@ test(
     assert.equal((await client.get('/config/limit'))?.value, 'mine');
   },
 );
+
+test('creates, renames and deletes a key with a lease', options, async () => {
+  const dialog = page.getByRole('dialog');
+  const submit = async (): Promise<void> => {
+    await dialog.locator('[type=submit]').click();
+    await dialog.waitFor({ state: 'detached' });
+  };
+  await open('keys');
+  await page.getByRole('button', { name: 'New key' }).click();
+  await dialog.getByLabel('Key', { exact: true }).fill('draft');
+  await dialog.getByLabel('Value').fill('text');
+  await dialog.getByText('Expires').click();
+  await dialog.getByLabel('After this many seconds').fill('600');
+  await submit();
+  await page.getByRole('button', { name: 'Rename' }).click();
+  await dialog.getByLabel('New name').fill('final');
+  await submit();
+  await page.getByRole('heading', { name: 'final' }).waitFor();
+  await page.getByRole('link', { name: /in \d+ min/ }).waitFor();
+  assert.equal((await client.get('final'))?.value, 'text');
+  assert.equal(await client.get('draft'), undefined);
+
+  // The dialog deletes only the version for which it was opened.
+  await page.getByRole('button', { name: 'Delete' }).click();
+  await client.put('final', 'newer');
+  await page.getByText('5 B').waitFor();
+  await dialog.locator('[type=submit]').click();
+  await dialog.getByText('it was not deleted').waitFor();
+  await dialog.getByRole('button', { name: 'Cancel' }).click();
+  await page.getByRole('button', { name: 'Delete' }).click();
+  await submit();
+  assert.equal(await client.get('final'), undefined);
+});
+
+test('downloads a backup', options, async () => {
+  await open('');
+  await page.getByRole('button', { name: 'Backup' }).click();
+  const download = page.waitForEvent('download');
+  await page.getByRole('button', { name: 'Download' }).click();
+  const { stdout } = await raftkv(['snapshot', 'status', await (await download).path()]);
+  assert.match(stdout, /\d/);
+});
 
 test('restores an earlier version of a key', options, async () => {
   for (const text of ['first', 'second', 'third']) await client.put('/config/history', text);

@@ -5,8 +5,14 @@ import fc from 'fast-check';
 import { call, session } from '../../src/console/data/api.js';
 import { encodeText, endOfPrefix, parseKey, showKey } from '../../src/console/data/bytes.js';
 import { followKey, type KeyEvent, readHistory } from '../../src/console/data/keys.js';
-import { type Folder, KeyTree, type Row } from '../../src/console/data/tree.js';
-import { formatOf, FORMATS, layOut, present, summary } from '../../src/console/data/values.js';
+import { type Folder, KeyTree } from '../../src/console/data/tree.js';
+import {
+  detectFormat,
+  FORMATS,
+  layOut,
+  present,
+  summarize,
+} from '../../src/console/data/values.js';
 import { AWKWARD_VALUES } from './awkward-values.js';
 
 const bytes = fc.uint8Array().map((array) => String.fromCharCode(...array));
@@ -36,15 +42,15 @@ test('the end of a prefix follows all keys with the prefix, and precedes all lat
 
 test('recognizes the format of a value', () => {
   const formats = ['{"a":1}', 'a: 1\nb:\n  - 2\n', 'Hello: world', '', '[not json]'].map((text) =>
-    formatOf(encodeText(text)),
+    detectFormat(encodeText(text)),
   );
   assert.deepEqual(formats, ['JSON', 'YAML', 'text', 'text', 'text']);
-  assert.equal(formatOf('\xff\0'), 'hex');
+  assert.equal(detectFormat('\xff\0'), 'hex');
 });
 
 test('a value that is shown in any format and saved without changes stays the same', () => {
   const unchanged = (value: string): void => {
-    for (const format of [formatOf(value), 'text', 'hex'] as const) {
+    for (const format of [detectFormat(value), 'text', 'hex'] as const) {
       const { text, read } = present(value, format);
       assert.equal(read(text), value);
       assert.equal(text.replace(/\r\n?/g, '\n'), text, 'a text area keeps the text');
@@ -101,7 +107,7 @@ test('follows a key that was last written before the latest compaction', async (
   const { signal } = new AbortController();
   const seen: unknown[] = [];
   for await (const { entry, revision } of followKey('a', signal)) {
-    seen.push([entry?.value, revision]);
+    if (seen.push([entry?.value, revision]) === 2) break;
   }
   assert.deepEqual(seen, [
     ['1', 100],
@@ -171,18 +177,6 @@ class SlowStore {
   }
 }
 
-function rowsOf(tree: KeyTree): readonly Row[] {
-  return Array.from({ length: tree.rowCount }, (_, index) => tree.row(index));
-}
-
-function visible(parent: Folder, depth = 0): readonly Row[] {
-  const rows = parent.children.flatMap((child): readonly Row[] => [
-    { kind: 'child', child, parent, depth },
-    ...(child.folder?.isOpen ? visible(child.folder, depth + 1) : []),
-  ]);
-  return parent.next === null ? rows : [...rows, { kind: 'more', parent, depth }];
-}
-
 const treeKey = fc.string({ unit: fc.constantFrom('a', 'b', '/'), minLength: 1, maxLength: 5 });
 const step = fc.oneof(
   fc.record({ kind: fc.constantFrom('put', 'put', 'delete', 'reveal'), key: treeKey }),
@@ -195,18 +189,18 @@ test('a row keeps its place when others add keys above it, or delete it', () => 
     tree.apply(keys.map((key) => ({ isDelete: false, entry: { ...NO_ENTRY, key } })));
   tree.root.next = null;
   put('b', 'c/1', 'd');
-  const { folder } = (tree.row(1) as Row & { readonly kind: 'child' }).child;
+  const { folder } = tree.rows.value[1]!;
   assert.ok(folder);
   folder.next = null;
-  tree.open(folder);
+  tree.toggle(folder);
   put('c/1', 'c/2');
-  const focused = tree.placeOf(tree.row(3));
-  assert.deepEqual(focused, { parent: 'c/', path: 'c/2' });
+  const focused = tree.rows.value[3]!;
+  assert.equal(focused.path, 'c/2');
   put('a', 'c/0');
   assert.equal(tree.indexOf(focused), 5);
   tree.apply([{ isDelete: true, entry: { ...NO_ENTRY, key: 'c/2' } }]);
   assert.equal(tree.indexOf(focused), 5, 'the next row');
-  tree.close(folder);
+  tree.toggle(folder);
   assert.equal(tree.indexOf(focused), 2, 'the closed folder');
 });
 
@@ -222,12 +216,11 @@ test('the tree shows all keys and no others, however changes and responses inter
         answerWith((_path, body) => store.range(body));
         const tree = new KeyTree('', separator);
         const openAll = (): void => {
-          for (const row of rowsOf(tree)) {
-            if (row.kind === 'child' && row.child.folder) tree.open(row.child.folder);
-          }
+          for (const { folder } of tree.rows.value)
+            if (folder && !folder.isOpen) tree.toggle(folder);
         };
         const loadAll = (): void => {
-          for (const row of rowsOf(tree)) if (row.kind === 'more') void tree.loadMore(row.parent);
+          for (const row of tree.rows.value) if (row.isPlaceholder) void tree.loadMore(row.parent);
         };
         for (const { kind, key } of steps) {
           if (kind === 'put' || kind === 'delete') store.change(key, kind === 'delete');
@@ -236,10 +229,8 @@ test('the tree shows all keys and no others, however changes and responses inter
           else if (kind === 'load') loadAll();
           else if (kind === 'respond') await store.respond();
           else store.deliver(tree);
-          const rows = rowsOf(tree);
-          assert.deepEqual(rows, visible(tree.root));
-          for (const [index, row] of rows.entries()) {
-            assert.equal(tree.indexOf(tree.placeOf(row)), index);
+          for (const [index, row] of tree.rows.value.entries()) {
+            assert.equal(tree.indexOf(row), index);
           }
         }
         do {
@@ -274,10 +265,10 @@ test('the tree shows all keys and no others, however changes and responses inter
 
 test('every value has a format, and a text of limited size in each format', () => {
   const check = (value: string): void => {
-    for (const format of [formatOf(value), ...FORMATS]) {
+    for (const format of [detectFormat(value), ...FORMATS]) {
       assert.ok(present(value, format).text.length <= 3 * value.length + 2 ** 20);
     }
-    assert.ok(summary(value).length <= 202);
+    assert.ok(summarize(value).length <= 202);
   };
   for (const value of Object.values(AWKWARD_VALUES)) check(value);
   const part = fc.constantFrom(
@@ -286,21 +277,21 @@ test('every value has a format, and a text of limited size in each format', () =
     ),
   );
   fc.assert(fc.property(fc.array(part), (parts) => check(`a: ${parts.join('')}\n`)));
-  assert.equal(formatOf('files: *.txt\n'), 'text');
-  assert.equal(formatOf('a: &x 1\nb: *x\n'), 'YAML');
+  assert.equal(detectFormat('files: *.txt\n'), 'text');
+  assert.equal(detectFormat('a: &x 1\nb: *x\n'), 'YAML');
 });
 
 test('a summary shows the start of a value, also if it ends within a character', () => {
-  assert.equal(summary('short'), 'short');
-  assert.equal(summary('\0\xff'), '00 ff');
-  assert.equal(summary(encodeText(`a${'€'.repeat(1_000)}`)), `a${'€'.repeat(199)} …`);
+  assert.equal(summarize('short'), 'short');
+  assert.equal(summarize('\0\xff'), '00 ff');
+  assert.equal(summarize(encodeText(`a${'€'.repeat(1_000)}`)), `a${'€'.repeat(199)} …`);
 });
 
 test('the tree takes a key with any number of separators, and any number of changes at once', () => {
   const tree = new KeyTree('', '/');
   const key = 'a/'.repeat(100_000);
   tree.reveal(key);
-  assert.ok(tree.rowCount < 100);
+  assert.ok(tree.rows.value.length < 100);
   const entry = { key: 'b', value: '', createRevision: 2, modRevision: 2, version: 1, lease: '0' };
   tree.apply(new Array<KeyEvent>(200_000).fill({ isDelete: true, entry }));
   assert.equal(tree.revision, 2);

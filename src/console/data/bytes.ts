@@ -4,19 +4,10 @@
  */
 export type Bytes = string;
 
-const encoder = new TextEncoder();
 const strictDecoder = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true });
 
 /** The maximum number of arguments for one call of String.fromCharCode. */
 const CHUNK = 8192;
-
-function fromUint8Array(array: Uint8Array): Bytes {
-  let bytes = '';
-  for (let at = 0; at < array.length; at += CHUNK) {
-    bytes += String.fromCharCode(...array.subarray(at, at + CHUNK));
-  }
-  return bytes;
-}
 
 export function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
   const array = new Uint8Array(bytes.length);
@@ -25,7 +16,12 @@ export function toUint8Array(bytes: Bytes): Uint8Array<ArrayBuffer> {
 }
 
 export function encodeText(text: string): Bytes {
-  return fromUint8Array(encoder.encode(text));
+  const array = new TextEncoder().encode(text);
+  let bytes = '';
+  for (let at = 0; at < array.length; at += CHUNK) {
+    bytes += String.fromCharCode(...array.subarray(at, at + CHUNK));
+  }
+  return bytes;
 }
 
 /** Null if the bytes are not valid UTF-8. */
@@ -39,44 +35,47 @@ export function decodeText(bytes: Bytes): string | null {
 
 /** Control characters, line separators and the backslash. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\\]/gu;
+/** All bytes except printable ASCII, and the backslash. */
+const NOT_ASCII = /[^ -[\]-~]/g;
 
 /**
  * Text in which `\xff` stands for a byte that cannot be shown, and `\\` for a backslash. `parseKey`
  * is the inverse.
  */
 export function showKey(key: Bytes): string {
-  if (/^[ -[\]-~]*$/.test(key)) return key; // almost all keys
+  if (key.search(NOT_ASCII) < 0) return key; // almost all keys
   const text = decodeText(key);
-  const escaped = (character: string): string =>
-    character === '\\' ? '\\\\' : [...encodeText(character)].map(hexEscape).join('');
-  if (text !== null) return text.replace(UNPRINTABLE, escaped);
-  return [...key]
-    .map((byte) => (/[ -[\]-~]/.test(byte) ? byte : byte === '\\' ? '\\\\' : hexEscape(byte)))
-    .join('');
+  if (text === null) return escapeBytes(key);
+  return text.replace(UNPRINTABLE, (character) => escapeBytes(encodeText(character)));
+}
+
+function escapeBytes(bytes: Bytes): string {
+  return bytes.replace(NOT_ASCII, (byte) => (byte === '\\' ? '\\\\' : `\\x${toHexDigits(byte)}`));
+}
+
+export function toHexDigits(byte: Bytes): string {
+  return byte.charCodeAt(0).toString(16).padStart(2, '0');
+}
+
+export function fromHexDigits(digits: string): Bytes {
+  return String.fromCharCode(parseInt(digits, 16));
+}
+
+export function parseKey(text: string): Bytes {
+  return encodeText(text).replace(/\\x([0-9a-fA-F]{2})|\\\\/g, (_escape, digits?: string) =>
+    digits ? fromHexDigits(digits) : '\\',
+  );
+}
+
+/** Shortens a key for lists, because the browser cannot lay out arbitrarily long keys. */
+export function showKeyStart(key: Bytes): string {
+  return shorten(showKey(key), MAX_LISTED_CHARACTERS);
 }
 
 const MAX_LISTED_CHARACTERS = 500;
 
-/**
- * Shortens a key for display in lists, because the browser cannot lay out arbitrarily long keys.
- */
-export function showKeyStart(key: Bytes): string {
-  const text = showKey(key);
-  return text.length > MAX_LISTED_CHARACTERS ? `${text.slice(0, MAX_LISTED_CHARACTERS)} …` : text;
-}
-
-export function parseKey(text: string): Bytes {
-  return text
-    .split(/(\\x[0-9a-fA-F]{2}|\\\\)/)
-    .map((part, position) => {
-      if (position % 2 === 0) return encodeText(part);
-      return part === '\\\\' ? '\\' : String.fromCharCode(parseInt(part.slice(2), 16));
-    })
-    .join('');
-}
-
-function hexEscape(byte: string): string {
-  return `\\x${byte.charCodeAt(0).toString(16).padStart(2, '0')}`;
+export function shorten(text: string, maxLength: number): string {
+  return text.length > maxLength ? `${text.slice(0, maxLength)} …` : text;
 }
 
 /** As `range_end`, selects all keys from `key` on. */
@@ -89,4 +88,9 @@ export function endOfPrefix(prefix: Bytes): Bytes {
     if (last < 0xff) return prefix.slice(0, length - 1) + String.fromCharCode(last + 1);
   }
   return ALL_FOLLOWING;
+}
+
+/** The fields of a request for a range. An empty `key` stands for the first key. */
+export function encodeRange(key: Bytes, end: Bytes) {
+  return { key: btoa(key === '' && end !== '' ? '\0' : key), range_end: btoa(end) };
 }

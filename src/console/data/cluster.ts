@@ -1,10 +1,46 @@
 import { computed, signal } from '@preact/signals';
-import { ApiError, call, messageOf, needsLogin, UnreachableError } from './api.js';
+import { call, sleep, UnreachableError } from './api.js';
 
-/** See `DescribedMember` in proto/status.proto. */
-export type Member = Readonly<ReturnType<typeof memberOf>>;
+/*
+ * The messages of proto/status.proto. In their JSON, 64-bit numbers are decimal strings, and fields
+ * that are zero or empty are missing.
+ */
 
-/** See `Finding` in proto/status.proto. */
+/** `DescribedMember`. */
+export interface Member {
+  readonly id: string;
+  readonly name?: string;
+  readonly client_urls?: readonly string[];
+  readonly is_learner?: boolean;
+  /** Missing unless the cluster is self-managed. */
+  readonly phase?: string;
+  readonly is_unhealthy?: boolean;
+  readonly zone?: string;
+  /** Missing if the member does not respond. */
+  readonly status?: Status | undefined;
+}
+
+export interface Status {
+  readonly version: string;
+  readonly role: 'leader' | 'follower' | 'candidate' | 'preCandidate';
+  readonly leader_id?: string;
+  readonly term?: string;
+  readonly commit_index?: string;
+  readonly applied_index?: string;
+  readonly db_size_in_use_bytes?: string;
+  readonly quota_bytes?: string;
+  /** -1 if it is unknown. */
+  readonly free_disk_bytes?: string;
+  readonly uptime_seconds?: string;
+  readonly keys?: string;
+  readonly compact_revision?: string;
+  readonly leader_changes?: readonly {
+    readonly leader_id: string;
+    readonly term: string;
+    readonly seconds_ago?: string;
+  }[];
+}
+
 export interface Finding {
   readonly code: string;
   readonly severity: string;
@@ -15,44 +51,44 @@ export interface Finding {
 }
 
 interface Verdict {
+  /** Whether the cluster can commit. Otherwise it can change nothing. */
   readonly serves?: boolean;
   readonly summary: Finding;
   readonly findings?: readonly Finding[];
 }
 
-export interface Cluster {
-  readonly members: readonly Member[];
-  /**
-   * Absent if the member no longer responds, or if a load balancer chose a member that runs 0.3.0.
-   */
-  readonly verdict?: Verdict | undefined;
+interface MembersResponse {
   /** The member that serves this page. */
-  readonly servingId: string;
+  readonly responding_member_id: string;
+  readonly members?: readonly Member[];
+  /** Missing if a load balancer chose a member that runs 0.3.0. */
+  readonly verdict?: Verdict;
 }
 
-/** The latest known state; null before the first response. */
-export const cluster = signal<Cluster | null>(null);
-/** Why the last attempt to read the state failed, or null if it succeeded. */
-export const clusterError = signal<string | null>(null);
+/** The latest response; null before the first one. */
+export const cluster = signal<MembersResponse | null>(null);
 
-const REFRESH_MS = 2_000;
-/** A member that needs longer than this counts as unreachable. */
-const TIMEOUT_MS = 8_000;
-
-/** The status of the member that serves this page. */
-export const ownStatus = computed(
-  () => cluster.value?.members.find(({ id }) => id === cluster.value?.servingId)?.status ?? null,
+export const members = computed(() =>
+  (cluster.value?.members ?? []).toSorted((a, b) => ((a.name ?? '') < (b.name ?? '') ? -1 : 1)),
 );
 
-/** The leader of the member that serves this page. */
-export const leader = computed(
-  () => cluster.value?.members.find(({ id }) => id === ownStatus.value?.leaderId) ?? null,
-);
+export function findMember(id: string | undefined): Member | undefined {
+  return members.value.find((member) => member.id === id);
+}
 
-export const findings = computed(() => cluster.value?.verdict?.findings ?? []);
+/** The member that serves this page, and the leader that it knows. */
+export const serving = computed(() => findMember(cluster.value?.responding_member_id));
+export const leader = computed(() => findMember(serving.value?.status?.leader_id));
 
-/** Whether the cluster can commit. Otherwise it can change nothing. */
-export const serves = computed(() => cluster.value?.verdict?.serves === true);
+const UNKNOWN: Finding = {
+  code: 'UNKNOWN',
+  severity: 'warning',
+  subject: 'cluster',
+  message: 'this member does not report the health of the cluster',
+  remedy: 'run `raftkv status`',
+};
+
+export const verdict = computed<Verdict>(() => cluster.value?.verdict ?? { summary: UNKNOWN });
 
 /** The class for the color of a finding. */
 export function colorFor({ severity }: Finding): string {
@@ -64,119 +100,31 @@ export function titleFor({ code }: Finding): string {
   return code.charAt(0) + code.slice(1).toLowerCase().replaceAll('_', ' ');
 }
 
-const UNKNOWN: Finding = {
-  code: 'UNKNOWN',
-  severity: 'warning',
-  subject: 'cluster',
-  message: 'the member does not report the health of the cluster',
-  remedy: 'run `raftkv status`',
-};
+const REFRESH_MS = 2_000;
+/** A member that needs longer than this counts as unreachable. */
+const TIMEOUT_MS = 8_000;
 
-export const summary = computed(() => cluster.value && (cluster.value.verdict?.summary ?? UNKNOWN));
-
-/** For example `3 voters, 1 learner`. */
-export function composition(members: readonly Member[]): string {
-  const learners = members.filter(({ isLearner }) => isLearner).length;
-  const voters = count(members.length - learners, 'voter');
-  return learners === 0 ? voters : `${voters}, ${count(learners, 'learner')}`;
-}
-
-export function count(number: number, noun: string): string {
-  return `${number.toLocaleString('en')} ${noun}${number === 1 ? '' : 's'}`;
-}
-
-export function nameOf(id: string): string {
-  const member = cluster.value?.members.find((one) => one.id === id);
-  return member?.name || hexId(id);
-}
-
-/** IDs as the commands and the logs show them. */
-export function hexId(id: string): string {
-  return BigInt.asUintN(64, BigInt(id)).toString(16);
-}
-
-/** Numbers are strings in the JSON of protobuf, and fields that are zero or empty are missing. */
-type Raw = Readonly<Partial<Record<string, string>>>;
-
-type RawMember = Raw & { readonly client_urls?: readonly string[]; readonly status?: RawStatus };
-type RawStatus = Raw & { readonly leader_changes?: readonly Raw[] };
-
-function statusOf(raw: RawStatus) {
-  const numberIn = (field: string) => Number(raw[field] ?? 0);
-  return {
-    version: raw['version'] ?? '',
-    role: raw['role'] as 'leader' | 'follower' | 'candidate' | 'preCandidate',
-    leaderId: raw['leader_id'],
-    term: numberIn('term'),
-    commitIndex: numberIn('commit_index'),
-    appliedIndex: numberIn('applied_index'),
-    inUseBytes: numberIn('db_size_in_use_bytes'),
-    /** 0: no quota. */
-    quotaBytes: numberIn('quota_bytes'),
-    /** -1: unknown. */
-    freeDiskBytes: numberIn('free_disk_bytes'),
-    uptimeSeconds: numberIn('uptime_seconds'),
-    keys: numberIn('keys'),
-    compactRevision: numberIn('compact_revision'),
-    leaderChanges: (raw.leader_changes ?? []).map(
-      ({ leader_id = '0', term = '0', seconds_ago = '0' }) => ({
-        leaderId: leader_id,
-        term: Number(term),
-        secondsAgo: Number(seconds_ago),
-      }),
-    ),
-  };
-}
-
-function memberOf(raw: RawMember) {
-  return {
-    /** Decimal, as the JSON API has it. */
-    id: raw['id'] ?? '0',
-    name: raw['name'] ?? '',
-    clientUrls: raw.client_urls ?? [],
-    isLearner: Boolean(raw['is_learner']),
-    /** Empty unless the cluster is self-managed. */
-    phase: raw['phase'] ?? '',
-    isUnhealthy: Boolean(raw['is_unhealthy']),
-    zone: raw['zone'] ?? '',
-    /** Null: the member does not respond. */
-    status: raw.status ? statusOf(raw.status) : null,
-  };
-}
-
-export async function refreshCluster(): Promise<void> {
-  const timeout = AbortSignal.timeout(TIMEOUT_MS);
+/** Keeps `cluster` up to date, and yields after each response. */
+export async function* followCluster(signal: AbortSignal): AsyncGenerator<void> {
   try {
-    const described = await call<{
-      responding_member_id: string;
-      members?: readonly RawMember[];
-      verdict?: Verdict;
-    }>('raftkv/members', {}, timeout);
-    cluster.value = {
-      servingId: described.responding_member_id,
-      members: (described.members ?? []).map(memberOf).sort((a, b) => (a.name < b.name ? -1 : 1)),
-      verdict: described.verdict,
-    };
-    clusterError.value = null;
+    for (;;) {
+      const timeout = AbortSignal.any([signal, AbortSignal.timeout(TIMEOUT_MS)]);
+      cluster.value = await call<MembersResponse>('raftkv/members', {}, timeout);
+      yield;
+      await sleep(REFRESH_MS);
+    }
   } catch (error) {
-    clusterError.value = messageOf(timeout.aborted ? new UnreachableError() : error);
-    // The serving member is unreachable, so everything that it reported is out of date.
-    const known = cluster.value;
-    if (known && !(error instanceof ApiError)) cluster.value = withoutServing(known);
+    if (error instanceof UnreachableError && !signal.aborted) forgetServingMember();
+    throw error;
   }
 }
 
-function withoutServing({ members, servingId }: Cluster): Cluster {
-  return {
-    servingId,
-    members: members.map((one) => (one.id === servingId ? { ...one, status: null } : one)),
+/** Drops the verdict and the status of the serving member, because they are out of date. */
+function forgetServingMember(): void {
+  if (!serving.value) return;
+  const { id } = serving.value;
+  cluster.value = {
+    responding_member_id: id,
+    members: members.value.map((one) => (one.id === id ? { ...one, status: undefined } : one)),
   };
-}
-
-/** Polls the cluster state while the page is visible. */
-export async function keepClusterFresh(): Promise<never> {
-  for (;;) {
-    if (document.visibilityState === 'visible' && !needsLogin.value) await refreshCluster();
-    await new Promise((resolve) => setTimeout(resolve, REFRESH_MS));
-  }
 }

@@ -5,30 +5,30 @@ export function size(bytes: number): string {
   let unit = 0;
   let amount = bytes;
   for (; amount >= 1000 && unit < UNITS.length - 1; unit++) amount /= 1024;
-  return (
-    `${amount >= 100 || unit === 0 ? Math.round(amount) : amount.toFixed(1).replace('.0', '')} ` +
-    `${UNITS[unit]}`
-  );
+  const decimals = amount >= 100 ? 0 : 1;
+  return `${Number(amount.toFixed(decimals))} ${UNITS[unit]}`;
 }
 
 /** For example `3 d 4 h`, `5 min`, `12 s`. */
 export function duration(seconds: number): string {
-  const parts: [number, string][] = [
-    [Math.floor(seconds / 86_400), 'd'],
-    [Math.floor(seconds / 3_600) % 24, 'h'],
-    [Math.floor(seconds / 60) % 60, 'min'],
-    [Math.floor(seconds) % 60, 's'],
-  ];
-  const first = parts.findIndex(([amount]) => amount > 0);
-  if (first < 0) return '0 s';
-  // Minutes need no seconds beside them.
-  const shown = parts.slice(first, first + (first >= 2 ? 1 : 2));
-  return shown
-    .filter(([amount]) => amount > 0)
-    .map(([amount, unit]) => `${amount} ${unit}`)
-    .join(' ');
+  const days = Math.floor(seconds / 86_400);
+  const hours = Math.floor(seconds / 3_600) % 24;
+  const minutes = Math.floor(seconds / 60) % 60;
+  if (days > 0) return hours > 0 ? `${days} d ${hours} h` : `${days} d`;
+  if (hours > 0) return minutes > 0 ? `${hours} h ${minutes} min` : `${hours} h`;
+  return minutes > 0 ? `${minutes} min` : `${Math.floor(seconds)} s`;
 }
 
 export function number(value: number): string {
   return value.toLocaleString('en');
+}
+
+/** For example `1 key`, `2 keys`. */
+export function count(amount: number, noun: string): string {
+  return `${number(amount)} ${noun}${amount === 1 ? '' : 's'}`;
+}
+
+/** Formats a decimal ID of the JSON API as the commands and the logs show it. */
+export function hexId(id: string): string {
+  return BigInt.asUintN(64, BigInt(id)).toString(16);
 }

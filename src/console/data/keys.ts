@@ -1,5 +1,5 @@
-import { call, stream } from './api.js';
-import { type Bytes, endOfPrefix } from './bytes.js';
+import { call, stream, UnreachableError } from './api.js';
+import { type Bytes, encodeRange } from './bytes.js';
 
 /** A key with its value. The value is empty if only the key was read. */
 export interface KeyEntry {
@@ -28,7 +28,7 @@ interface RawRange {
   readonly count?: string;
 }
 
-function entryOf(raw: RawEntry): KeyEntry {
+function parseEntry(raw: RawEntry): KeyEntry {
   return {
     key: atob(raw.key),
     value: atob(raw.value ?? ''),
@@ -39,126 +39,81 @@ function entryOf(raw: RawEntry): KeyEntry {
   };
 }
 
-export interface Page {
-  readonly entries: readonly KeyEntry[];
-  readonly hasMore: boolean;
+/** What a key holds at a revision of the cluster. */
+export interface KeyState {
+  /** Null if the key does not exist. */
+  readonly entry: KeyEntry | null;
   readonly revision: number;
-  /** Keys in the whole range. */
-  readonly count: number;
 }
 
-export interface PageOptions {
-  readonly limit?: number;
-  readonly keysOnly?: boolean;
-  readonly countOnly?: boolean;
-  readonly signal?: AbortSignal;
-}
-
-export async function readRange(from: Bytes, end: Bytes, options: PageOptions = {}): Promise<Page> {
-  const { limit = 0, keysOnly = false, countOnly = false, signal } = options;
-  const request = {
-    // An empty key stands for the first one.
-    key: btoa(from === '' ? '\0' : from),
-    range_end: btoa(end),
-    limit: String(limit),
-    keys_only: keysOnly,
-    count_only: countOnly,
-  };
-  const {
-    header,
-    kvs = [],
-    more = false,
-    count = '0',
-  } = await call<RawRange>('kv/range', request, signal);
-  return {
-    entries: kvs.map(entryOf),
-    hasMore: more,
-    revision: Number(header.revision),
-    count: Number(count),
-  };
+function parseState({ header, kvs: [raw] = [] }: RawRange): KeyState {
+  return { entry: raw ? parseEntry(raw) : null, revision: Number(header.revision) };
 }
 
 export async function readKey(key: Bytes, signal: AbortSignal): Promise<KeyState> {
-  const { header, kvs = [] } = await call<RawRange>('kv/range', { key: btoa(key) }, signal);
-  return { entry: kvs[0] ? entryOf(kvs[0]) : null, revision: Number(header.revision) };
+  return parseState(await call('kv/range', { key: btoa(key) }, signal));
 }
 
-interface RawTxn {
-  readonly header: { readonly revision: string };
+export async function readRange(
+  from: Bytes,
+  end: Bytes,
+  options: { readonly limit: number; readonly keys_only: boolean },
+  signal?: AbortSignal,
+) {
+  const range = await call<RawRange>('kv/range', { ...encodeRange(from, end), ...options }, signal);
+  return {
+    entries: range.kvs?.map(parseEntry) ?? [],
+    hasMore: range.more,
+    revision: Number(range.header.revision),
+    /** The number of keys in the whole range. */
+    count: Number(range.count ?? 0),
+  };
+}
+
+interface RawTxn extends RawRange {
   readonly succeeded?: boolean;
-  readonly responses?: readonly { readonly response_range?: RawRange }[];
+  readonly responses: readonly { readonly response_range?: RawRange }[];
 }
 
-/** The modification revision that a key must have. 0 means that the key must not exist. */
-interface Condition {
-  readonly key: Bytes;
-  readonly revision: number;
+/** The result of a conditional write, with what the key holds afterwards. */
+interface Written extends KeyState {
+  readonly isSaved: boolean;
 }
 
-/** The result of a conditional write. After a conflict, `current` is what the key holds now. */
-export type Saved =
-  | { readonly isSaved: true; readonly revision: number }
-  | { readonly isSaved: false; readonly revision: number; readonly current: KeyEntry | null };
-
-async function changeIf(
-  conditions: readonly Condition[],
-  success: readonly object[],
-): Promise<Saved> {
-  const compare = conditions.map(({ key, revision }) => ({
-    key: btoa(key),
-    target: 'MOD',
-    result: 'EQUAL',
-    mod_revision: String(revision),
-  }));
-  const failure = conditions.map(({ key }) => ({ request_range: { key: btoa(key) } }));
-  const {
-    succeeded,
-    header,
-    responses = [],
-  } = await call<RawTxn>('kv/txn', { compare, success, failure });
-  const revision = Number(header.revision);
-  if (succeeded) return { isSaved: true, revision };
-  const found = responses
-    .map(({ response_range: range }) => range?.kvs?.[0])
-    .map((raw) => (raw ? entryOf(raw) : null));
-  // If there are several conditions, report the first one that failed.
-  const broken = conditions.findIndex(
-    (one, position) => (found[position]?.modRevision ?? 0) !== one.revision,
-  );
-  return { isSaved: false, revision, current: found[broken] ?? null };
+/** The condition that a key has this modification revision, or does not exist if it is 0. */
+function isAt(key: Bytes, revision: number): object {
+  return { key: btoa(key), target: 'MOD', result: 'EQUAL', mod_revision: revision };
 }
 
-/** Writes the key if it still has `revision`. */
-export function saveKey(key: Bytes, value: Bytes, revision: number, lease = '0'): Promise<Saved> {
-  const put = { key: btoa(key), value: btoa(value), lease };
-  return changeIf([{ key, revision }], [{ request_put: put }]);
+function put(key: Bytes, value: Bytes, lease: string): object {
+  return { request_put: { key: btoa(key), value: btoa(value), lease } };
 }
 
-export function deleteKey(key: Bytes, revision: number): Promise<Saved> {
-  return changeIf([{ key, revision }], [{ request_delete_range: { key: btoa(key) } }]);
+function remove(key: Bytes): object {
+  return { request_delete_range: { key: btoa(key) } };
 }
 
-/** Fails with a conflict if `target` exists, or if the key has changed. */
-export function renameKey(
-  { key, value, modRevision, lease }: KeyEntry,
-  target: Bytes,
-): Promise<Saved> {
-  return changeIf(
-    [
-      { key, revision: modRevision },
-      { key: target, revision: 0 },
-    ],
-    [
-      { request_put: { key: btoa(target), value: btoa(value), lease } },
-      { request_delete_range: { key: btoa(key) } },
-    ],
-  );
+async function writeIf(key: Bytes, compare: object[], writes: object[]): Promise<Written> {
+  const read = { request_range: { key: btoa(key) } };
+  const txn = { compare, success: [...writes, read], failure: [read] };
+  const { header, succeeded = false, responses } = await call<RawTxn>('kv/txn', txn);
+  return { isSaved: succeeded, ...parseState({ ...responses.at(-1)?.response_range, header }) };
 }
 
-/** Resolves to the id of the new lease. */
-export async function grantLease(ttlSeconds: number): Promise<string> {
-  const { ID } = await call<{ readonly ID: string }>('lease/grant', { TTL: String(ttlSeconds) });
-  return ID;
+/** Writes the key if it is still as in `base`. If `base` is null, the key must not exist. */
+export function saveKey(key: Bytes, value: Bytes, base: KeyEntry | null, lease = base?.lease) {
+  return writeIf(key, [isAt(key, base?.modRevision ?? 0)], [put(key, value, lease ?? '0')]);
+}
+
+/** Deletes the key if it has not changed. */
+export function deleteKey({ key, modRevision }: KeyEntry) {
+  return writeIf(key, [isAt(key, modRevision)], [remove(key)]);
+}
+
+/** Renames the key if it has not changed and `target` does not exist. */
+export function renameKey({ key, value, modRevision, lease }: KeyEntry, target: Bytes) {
+  const compare = [isAt(key, modRevision), isAt(target, 0)];
+  return writeIf(key, compare, [put(target, value, lease), remove(key)]);
 }
 
 /** One change of a key. A deleted key has no value. */
@@ -168,70 +123,48 @@ export interface KeyEvent {
 }
 
 interface RawWatch {
-  readonly header?: { readonly revision: string };
-  readonly created?: boolean;
   readonly canceled?: boolean;
   readonly cancel_reason?: string;
   readonly compact_revision?: string;
   readonly events?: readonly { readonly type?: string; readonly kv: RawEntry }[];
 }
 
-export interface WatchedRange {
-  readonly key: Bytes;
-  readonly end?: Bytes;
-  /** 0: from now on. */
-  readonly fromRevision?: number;
-}
-
-/**
- * Yields the changes of each response of the server. Throws when the watch is cancelled, for
- * example after a compaction.
- */
-export async function* watchKeys(
-  { key, end = '', fromRevision = 0 }: WatchedRange,
-  signal: AbortSignal,
-): AsyncGenerator<readonly KeyEvent[], void> {
-  const create = {
-    key: btoa(key === '' ? '\0' : key),
-    range_end: btoa(end),
-    start_revision: String(fromRevision),
-  };
-  for await (const response of stream<RawWatch>('watch', [{ create_request: create }], signal)) {
-    throwIfCancelled(response);
-    const events = response.events?.map(({ type, kv }) => ({
-      isDelete: type === 'DELETE',
-      entry: entryOf(kv),
-    }));
-    if (events) yield events;
-  }
-}
-
 /** The changes after the requested revision are no longer known. */
 export class CompactedError extends Error {}
 
-function throwIfCancelled({ canceled, cancel_reason, compact_revision = '0' }: RawWatch): void {
-  if (!canceled) return;
-  if (compact_revision !== '0') {
-    throw new CompactedError(`the history before revision ${compact_revision} was compacted`);
+/**
+ * Yields the changes of each response of the member. Throws when the watch ends, for example after
+ * a compaction.
+ *
+ * @param end empty to watch only `key`
+ */
+export async function* watchKeys(
+  key: Bytes,
+  end: Bytes,
+  fromRevision: number,
+  signal: AbortSignal,
+): AsyncGenerator<readonly KeyEvent[]> {
+  const request = { create_request: { ...encodeRange(key, end), start_revision: fromRevision } };
+  for await (const response of stream<RawWatch>('watch', request, signal)) {
+    const { canceled, cancel_reason, compact_revision, events } = response;
+    if (compact_revision) {
+      throw new CompactedError(`the history before revision ${compact_revision} was compacted`);
+    }
+    if (canceled) throw new Error(cancel_reason ?? 'the member has cancelled the watch');
+    if (!events) continue;
+    yield events.map(({ type, kv }) => ({ isDelete: type === 'DELETE', entry: parseEntry(kv) }));
   }
-  throw new Error(cancel_reason || 'the member has cancelled the watch');
+  throw new UnreachableError();
 }
 
-/** What a key holds at a revision of the cluster. */
-export interface KeyState {
-  /** Null: the key does not exist. */
-  readonly entry: KeyEntry | null;
-  readonly revision: number;
-}
-
-/** Yields the state of a key, and again after each change. Ends or throws when the watch does. */
-export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState, void> {
+/** Yields the state of a key, and again after each change. Throws when the watch ends. */
+export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerator<KeyState> {
   const state = await readKey(key, signal);
   yield state;
   // Watch from the revision of the read, because the key's own revision may have been compacted.
-  for await (const events of watchKeys({ key, fromRevision: state.revision + 1 }, signal)) {
-    const last = events.at(-1);
-    if (last) yield { entry: last.isDelete ? null : last.entry, revision: last.entry.modRevision };
+  for await (const events of watchKeys(key, '', state.revision + 1, signal)) {
+    const { isDelete, entry } = events.at(-1)!;
+    yield { entry: isDelete ? null : entry, revision: entry.modRevision };
   }
 }
 
@@ -243,7 +176,7 @@ const LAST_EVENT_MS = 1_000;
 /**
  * Returns up to `limit` versions of a key since the last compaction, newest first.
  *
- * @param lastRevision the key's latest revision, or 0 if the key was deleted
+ * @param lastRevision the key's latest revision, or Infinity if the key was deleted
  */
 export async function readHistory(
   key: Bytes,
@@ -252,27 +185,19 @@ export async function readHistory(
   limit: number,
   signal: AbortSignal,
 ): Promise<readonly KeyEvent[]> {
-  const fromRevision = Math.max(compactRevision + 1, 1);
-  if (lastRevision > 0 && lastRevision < fromRevision) return [];
-  const end = new AbortController();
-  const timer = lastRevision === 0 ? setTimeout(() => end.abort(), LAST_EVENT_MS) : 0;
+  if (lastRevision <= compactRevision) return [];
+  const end =
+    lastRevision === Infinity
+      ? AbortSignal.any([signal, AbortSignal.timeout(LAST_EVENT_MS)])
+      : signal;
   let versions: KeyEvent[] = [];
   try {
-    for await (const events of watchKeys(
-      { key, fromRevision },
-      AbortSignal.any([signal, end.signal]),
-    )) {
+    for await (const events of watchKeys(key, '', Math.max(compactRevision, 0) + 1, end)) {
       versions = [...versions, ...events].slice(-limit);
-      if (lastRevision > 0 && (events.at(-1)?.entry.modRevision ?? 0) >= lastRevision) break;
+      if (events.at(-1)!.entry.modRevision >= lastRevision) break;
     }
   } catch (error) {
-    if (!end.signal.aborted) throw error;
-  } finally {
-    clearTimeout(timer);
+    if (!end.aborted) throw error;
   }
   return versions.reverse();
-}
-
-export function prefixRange(prefix: Bytes): { readonly key: Bytes; readonly end: Bytes } {
-  return { key: prefix, end: endOfPrefix(prefix) };
 }

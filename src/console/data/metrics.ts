@@ -1,8 +1,7 @@
-import { signal } from '@preact/signals';
-import { needsLogin } from './api.js';
+import { sleep } from './api.js';
 
-/** Rates between two readings of the metrics of the member that serves this page. */
-export interface Sample {
+/** The requests of each kind in one interval, at the member that serves this page. */
+interface Sample {
   readonly unixSeconds: number;
   readonly reads: Rate;
   readonly writes: Rate;
@@ -10,76 +9,47 @@ export interface Sample {
 
 interface Rate {
   readonly perSecond: number;
-  /** Mean duration of the requests; null without requests. */
+  /** The mean duration of the requests, or null if there were none. */
   readonly meanMs: number | null;
 }
 
-/** The newest last. */
-export const samples = signal<readonly Sample[]>([]);
-
+const DURATIONS = 'etcd_server_request_duration_seconds';
 const INTERVAL_MS = 2_000;
 const MAX_SAMPLES = 300;
 
-interface Totals {
-  count: number;
-  seconds: number;
-}
+/** The newest last. They are kept while the user looks at other pages. */
+let samples: readonly Sample[] = [];
 
-interface Reading {
-  readonly at: number;
-  readonly reads: Totals;
-  readonly writes: Totals;
-}
-
-const SERIES = /^etcd_server_request_duration_seconds_(sum|count)\{.*type="(\w+)".*\} (\S+)$/gm;
-const KINDS: Readonly<Record<string, 'reads' | 'writes'>> = {
-  Range: 'reads',
-  Put: 'writes',
-  DeleteRange: 'writes',
-  Txn: 'writes',
-};
-
-function parse(text: string): Reading {
-  const reading = {
-    at: performance.now(),
-    reads: { count: 0, seconds: 0 },
-    writes: { count: 0, seconds: 0 },
-  };
-  for (const [, name, type = '', value = ''] of text.matchAll(SERIES)) {
-    const kind = KINDS[type];
-    if (kind) reading[kind][name === 'sum' ? 'seconds' : 'count'] += Number(value);
+/** Reads the metrics repeatedly, and yields all samples after each new one. */
+export async function* followSamples(signal: AbortSignal): AsyncGenerator<readonly Sample[]> {
+  for (let before = await readMetrics(signal); ;) {
+    yield samples;
+    await sleep(INTERVAL_MS);
+    const after = await readMetrics(signal);
+    const rate = (types: string): Rate => {
+      const growth = (series: string) => total(after, series, types) - total(before, series, types);
+      const requests = Math.max(0, growth('count'));
+      return {
+        perSecond: (requests / (after.at - before.at)) * 1000,
+        meanMs: requests > 0 ? (growth('sum') / requests) * 1000 : null,
+      };
+    };
+    const unixSeconds = Date.now() / 1000;
+    const sample = { unixSeconds, reads: rate('Range'), writes: rate('Put|DeleteRange|Txn') };
+    samples = [...samples, sample].slice(-MAX_SAMPLES);
+    before = after;
   }
-  return reading;
 }
 
-function sampleOf(before: Reading, after: Reading): Sample {
-  const seconds = (after.at - before.at) / 1000;
-  const rate = (kind: 'reads' | 'writes'): Rate => {
-    const requests = Math.max(0, after[kind].count - before[kind].count);
-    const spent = after[kind].seconds - before[kind].seconds;
-    const meanMs = requests > 0 && spent > 0 ? (spent / requests) * 1000 : null;
-    return { perSecond: requests / seconds, meanMs };
-  };
-  return { unixSeconds: Date.now() / 1000, reads: rate('reads'), writes: rate('writes') };
-}
-
-async function readMetrics(signal: AbortSignal): Promise<string | null> {
+async function readMetrics(signal: AbortSignal) {
   const response = await fetch(new URL('../metrics', import.meta.url), { signal });
-  return response.ok ? response.text() : null;
+  if (!response.ok) throw new Error(`/metrics responded with status ${response.status}`);
+  return { text: await response.text(), at: performance.now() };
 }
 
-/** Polls the metrics while the page is visible, until `stop` is aborted. */
-export async function collectSamples(stop: AbortSignal): Promise<void> {
-  let before: Reading | null = null;
-  while (!stop.aborted) {
-    if (document.visibilityState === 'visible' && !needsLogin.value) {
-      const text = await readMetrics(stop).catch(() => null);
-      const reading = text === null ? null : parse(text);
-      if (before && reading) {
-        samples.value = [...samples.value, sampleOf(before, reading)].slice(-MAX_SAMPLES);
-      }
-      before = reading;
-    }
-    await new Promise((resolve) => setTimeout(resolve, INTERVAL_MS));
-  }
+/** Adds up one series of the histogram of request durations, over the types that match `types`. */
+function total({ text }: { readonly text: string }, series: string, types: string): number {
+  const line = `^${DURATIONS}_${series}\\{.*type="(?:${types})".*\\} (\\S+)$`;
+  const matches = [...text.matchAll(new RegExp(line, 'gm'))];
+  return matches.reduce((sum, [, value]) => sum + Number(value), 0);
 }

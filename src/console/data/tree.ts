@@ -1,5 +1,5 @@
 import { signal } from '@preact/signals';
-import { messageOf } from './api.js';
+import { formatError } from './api.js';
 import { ALL_FOLLOWING, type Bytes, endOfPrefix } from './bytes.js';
 import { type KeyEvent, readRange } from './keys.js';
 
@@ -18,11 +18,10 @@ const MAX_DEPTH = 32;
  * opened, a page at a time.
  */
 export class Folder {
-  /** Sorted. */
-  readonly children: Child[] = [];
-  /** The folders among the children that are open. Sorted. */
-  readonly open: Folder[] = [];
-  /** Where to continue loading; null: everything is loaded. */
+  /** Sorted by path. */
+  readonly children: Row[] = [];
+  isOpen = false;
+  /** Where to continue loading, or null if everything is loaded. */
   next: Bytes | null;
   loading: Promise<void> | null = null;
   failure: string | null = null;
@@ -35,158 +34,88 @@ export class Folder {
     this.next = prefix;
     this.depth = parent === null ? 0 : parent.depth + 1;
   }
-
-  get isOpen(): boolean {
-    return this.parent === null || this.parent.open.includes(this);
-  }
-
-  /** The lines below the folder while it is open. */
-  get rowCount(): number {
-    return this.open.reduce(
-      (sum, { rowCount }) => sum + rowCount,
-      this.children.length + (this.next === null ? 0 : 1),
-    );
-  }
 }
 
-/** A key, or a folder whose prefix is `path`. */
-export interface Child {
+/** A line of the tree: a key, or a folder whose prefix is `path`. */
+export interface Row {
   readonly path: Bytes;
-  readonly folder: Folder | null;
+  readonly parent: Folder;
+  readonly folder?: Folder | undefined;
+  /** The row stands for the children of `parent` from `path` on, which are not loaded yet. */
+  readonly isPlaceholder?: true;
 }
 
-/** A visible line of the tree. `more`: the folder has children that are not loaded yet. */
-export type Row =
-  | {
-      readonly kind: 'child';
-      readonly child: Child;
-      readonly parent: Folder;
-      readonly depth: number;
-    }
-  | { readonly kind: 'more'; readonly parent: Folder; readonly depth: number };
-
-/** A row that stays the same when other rows are added or removed. */
-export interface Place {
-  readonly parent: Bytes;
-  /** The child's path or, for a `more` row, the position where the next child belongs. */
-  readonly path: Bytes;
-}
-
-/**
- * The keys below a prefix as a tree. Only what is visible is loaded. There is no list of all rows,
- * because it would have to be rebuilt after each change.
- */
+/** The keys below a prefix as a tree. Only what is visible is loaded. */
 export class KeyTree {
   root: Folder;
-  /** The tree contains all changes up to this revision. 0: nothing is loaded yet. */
+  /** The tree contains all changes up to this revision. It is 0 until something is loaded. */
   revision = 0;
+  /** The children of the root and of all open folders, sorted by path. */
+  readonly rows = signal<readonly Row[]>([]);
   /** For each request in flight, the changes that its response may not contain. */
   readonly #missed = new Set<KeyEvent[]>();
-  /** Increases with each change of the rows. */
-  readonly changes = signal(0);
 
-  /** @param separator empty: a list without folders */
+  /** @param separator empty for a list without folders */
   constructor(
     prefix: Bytes,
     readonly separator: Bytes,
   ) {
     this.root = new Folder(prefix, null);
-  }
-
-  get rowCount(): number {
-    return this.root.rowCount;
-  }
-
-  /** @param index below `rowCount` */
-  row(index: number): Row {
-    let parent = this.root;
-    let depth = 0;
-    for (let position = index; ;) {
-      let inner: Folder | undefined;
-      for (const folder of parent.open) {
-        const below = position - placeOf(parent.children, folder.prefix) - 1;
-        if (below < 0) break;
-        if (below < folder.rowCount) {
-          inner = folder;
-          position = below;
-          break;
-        }
-        position -= folder.rowCount;
-      }
-      if (!inner) {
-        const child = parent.children[position];
-        return child ? { kind: 'child', child, parent, depth } : { kind: 'more', parent, depth };
-      }
-      parent = inner;
-      depth++;
-    }
-  }
-
-  placeOf({ parent, ...row }: Row): Place {
-    if (row.kind === 'child') return { parent: parent.prefix, path: row.child.path };
-    const afterLast = `${parent.children.at(-1)?.path ?? ''}\0`;
-    return {
-      parent: parent.prefix,
-      path: parent.next !== null && parent.next > afterLast ? parent.next : afterLast,
-    };
+    this.#updateRows();
   }
 
   /**
-   * Returns the row index of `place`. If that row has disappeared, returns the next row, or the
-   * closed folder that contains it.
+   * Returns the index of a row. If that row has disappeared, returns the index of the next row, or
+   * of the closed folder that contains it.
    */
-  indexOf({ parent, path }: Place): number {
-    let folder = this.root;
-    let index = 0;
-    for (;;) {
-      const isInside = folder.prefix !== parent;
-      const wanted = isInside ? this.#pathIn(folder, parent) : path;
-      index += placeOf(folder.children, wanted);
-      let inner: Folder | undefined;
-      for (const one of folder.open) {
-        if (one.prefix < wanted) index += one.rowCount;
-        else if (isInside && one.prefix === wanted) inner = one;
-      }
-      if (!inner) return Math.min(index, this.rowCount - 1);
-      folder = inner;
-      index++;
-    }
-  }
-
-  /** Whether there is a row at this place. */
-  has(place: Place): boolean {
-    return this.rowCount > 0 && this.placeOf(this.row(this.indexOf(place))).path === place.path;
+  indexOf({ path, parent }: Row): number {
+    const rows = this.rows.peek();
+    const at = search(rows, path);
+    // A key that equals the prefix of its folder follows the row of that folder.
+    if (parent.isOpen && rows[at]?.folder === parent) return at + 1;
+    const before = rows[at - 1]?.folder;
+    if (before && !before.isOpen && path.startsWith(before.prefix)) return at - 1;
+    return Math.min(at, rows.length - 1);
   }
 
   /** Forgets everything, for example because changes were missed. */
   reload(): void {
     this.root = new Folder(this.root.prefix, null);
     this.revision = 0;
-    this.changes.value++;
+    this.#updateRows();
   }
 
-  open(folder: Folder): void {
-    setOpen(folder, true);
-    this.changes.value++;
+  toggle(folder: Folder): void {
+    folder.isOpen = !folder.isOpen;
+    this.#updateRows();
   }
 
-  close(folder: Folder): void {
-    setOpen(folder, false);
-    this.changes.value++;
-  }
-
-  /** Opens the folders that contain `key`. It may not be loaded yet. */
-  reveal(key: Bytes): Place {
-    let folder = this.root;
-    for (;;) {
-      setOpen(folder, true);
-      if (this.#pathIn(folder, key) === key) break;
-      const child = this.#add(folder, key);
-      if (!child.folder) break;
-      folder = child.folder;
+  /** Opens the folders that contain `key`, and returns its row, which may not be loaded yet. */
+  reveal(key: Bytes): Row {
+    let parent = this.root;
+    while (this.#pathIn(parent, key) !== key) {
+      parent = this.#add(parent, key).folder!;
+      parent.isOpen = true;
     }
-    this.changes.value++;
-    return { parent: folder.prefix, path: key };
+    this.#updateRows();
+    return { path: key, parent };
+  }
+
+  #updateRows(): void {
+    const rows: Row[] = [];
+    const addRows = (parent: Folder): void => {
+      for (const row of parent.children) {
+        rows.push(row);
+        if (row.folder?.isOpen) addRows(row.folder);
+      }
+      if (parent.next === null) return;
+      // `reveal` may have added a folder beyond the children that are loaded.
+      const last = parent.children.at(-1);
+      const path = last && last.path >= parent.next ? pathAfter(last) : parent.next;
+      rows.push({ path, parent, isPlaceholder: true });
+    };
+    addRows(this.root);
+    this.rows.value = rows;
   }
 
   /** Resolves when more children are loaded, or the folder has a `failure`. */
@@ -198,29 +127,29 @@ export class KeyTree {
     folder.failure = null;
     const end = endOfPrefix(folder.prefix);
     try {
-      for (
-        let wanted = folder.children.length + MIN_CHILDREN;
-        folder.next !== null && folder.children.length < wanted;
-      ) {
+      const wanted = folder.children.length + MIN_CHILDREN;
+      while (folder.next !== null && folder.children.length < wanted) {
         const missed: KeyEvent[] = [];
         this.#missed.add(missed);
-        const { entries, hasMore, revision } = await readRange(folder.next, end, {
-          limit: PAGE,
-          keysOnly: true,
-        }).finally(() => this.#missed.delete(missed));
-        for (const { key } of entries) this.#add(folder, key);
-        const last = entries.at(-1);
-        folder.next = hasMore && last ? this.#after(folder, last.key, end) : null;
-        if (this.revision === 0) this.revision = revision;
+        const page = readRange(folder.next, end, { limit: PAGE, keys_only: true });
+        const { entries, hasMore, revision } = await page.finally(() =>
+          this.#missed.delete(missed),
+        );
+        const last = entries.map(({ key }) => this.#add(folder, key)).at(-1);
+        // The next request skips the other keys of the last subfolder.
+        const next = hasMore && last ? pathAfter(last) : ALL_FOLLOWING;
+        const isComplete = next === ALL_FOLLOWING || !next.startsWith(folder.prefix);
+        folder.next = isComplete ? null : next;
+        this.revision ||= revision;
         this.#change(missed);
-        this.changes.value++;
+        this.#updateRows();
       }
-      this.#removeEmpty(folder);
+      removeIfEmpty(folder);
     } catch (error) {
-      folder.failure = messageOf(error);
+      folder.failure = formatError(error);
     } finally {
       folder.loading = null;
-      this.changes.value++;
+      this.#updateRows();
     }
   }
 
@@ -234,108 +163,77 @@ export class KeyTree {
     }
     this.#change(events);
     for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
-    this.changes.value++;
+    this.#updateRows();
   }
 
   #change(events: readonly KeyEvent[]): void {
-    for (const { isDelete, entry } of events) {
-      if (isDelete) this.#remove(this.root, entry.key);
-      else this.#insert(this.root, entry.key);
+    for (const event of events) this.#changeIn(this.root, event);
+  }
+
+  /** Applies a change if it concerns a part of the tree that is loaded. */
+  #changeIn(folder: Folder, event: KeyEvent): void {
+    const { key } = event.entry;
+    const path = this.#pathIn(folder, key);
+    const at = search(folder.children, path);
+    const child = folder.children[at];
+    if (child?.path !== path) {
+      const isLoaded = folder.next === null || key < folder.next;
+      if (isLoaded && !event.isDelete) this.#add(folder, key);
+    } else if (child.folder) {
+      this.#changeIn(child.folder, event);
+    } else if (event.isDelete) {
+      folder.children.splice(at, 1);
+      removeIfEmpty(folder);
     }
   }
 
   /** Returns the child that contains `key`, which it adds if it is missing. */
-  #add(folder: Folder, key: Bytes): Child {
-    const path = this.#pathIn(folder, key);
-    const at = placeOf(folder.children, path);
-    if (folder.children[at]?.path !== path) {
-      folder.children.splice(at, 0, this.#childOf(folder, path));
-    }
-    return folder.children[at] as Child;
-  }
-
-  /** Adds `key` if it lies in a part of the tree that is loaded. */
-  #insert(folder: Folder, key: Bytes): void {
-    const path = this.#pathIn(folder, key);
-    const child = folder.children[placeOf(folder.children, path)];
-    if (child?.path !== path) {
-      if (folder.next === null || key < folder.next) this.#add(folder, key);
-    } else if (child.folder) {
-      this.#insert(child.folder, key);
-    }
-  }
-
-  #remove(folder: Folder, key: Bytes): void {
-    const path = this.#pathIn(folder, key);
-    const at = placeOf(folder.children, path);
-    const child = folder.children[at];
-    if (child?.path !== path) return;
-    if (child.folder) {
-      this.#remove(child.folder, key);
-    } else {
-      folder.children.splice(at, 1);
-      this.#removeEmpty(folder);
-    }
-  }
-
-  /** Removes a folder that is known to be empty, and any parents that become empty as a result. */
-  #removeEmpty(folder: Folder): void {
-    const { parent, prefix } = folder;
-    if (parent === null || folder.next !== null || folder.children.length > 0) return;
-    const at = placeOf(parent.children, prefix);
-    if (parent.children[at]?.folder === folder) parent.children.splice(at, 1);
-    setOpen(folder, false);
-    this.#removeEmpty(parent);
-  }
-
-  #hasFolders({ depth }: Folder): boolean {
-    return this.separator !== '' && depth < MAX_DEPTH;
-  }
-
-  #isFolder(folder: Folder, path: Bytes): boolean {
-    return this.#hasFolders(folder) && path.endsWith(this.separator) && path !== folder.prefix;
-  }
-
-  #childOf(folder: Folder, path: Bytes): Child {
-    if (!this.#isFolder(folder, path)) return { path, folder: null };
-    const child = new Folder(path, folder);
+  #add(parent: Folder, key: Bytes): Row {
+    const path = this.#pathIn(parent, key);
+    const at = search(parent.children, path);
+    if (parent.children[at]?.path === path) return parent.children[at];
+    const folder = this.#separatorIn(parent, key) < 0 ? undefined : new Folder(path, parent);
     // Many clients start all keys with the separator. That folder is useless by itself, so open it.
-    if (path === this.separator) setOpen(child, true);
-    return { path, folder: child };
-  }
-
-  /**
-   * Returns where to continue loading after `key`, skipping the rest of its subfolder, or null at
-   * the end.
-   */
-  #after(folder: Folder, key: Bytes, end: Bytes): Bytes | null {
-    const path = this.#pathIn(folder, key);
-    const next = this.#isFolder(folder, path) ? endOfPrefix(path) : `${key}\0`;
-    return next === ALL_FOLLOWING || (end !== ALL_FOLLOWING && next >= end) ? null : next;
+    if (folder && path === this.separator) folder.isOpen = true;
+    const row = { path, parent, folder };
+    parent.children.splice(at, 0, row);
+    return row;
   }
 
   /** The path of the child that contains `key`. */
   #pathIn(folder: Folder, key: Bytes): Bytes {
-    const at = this.#hasFolders(folder) ? key.indexOf(this.separator, folder.prefix.length) : -1;
+    const at = this.#separatorIn(folder, key);
     return at < 0 ? key : key.slice(0, at + this.separator.length);
+  }
+
+  /** The position of the separator that puts `key` into a subfolder, or -1. */
+  #separatorIn({ prefix, depth }: Folder, key: Bytes): number {
+    const hasFolders = this.separator !== '' && depth < MAX_DEPTH;
+    return hasFolders ? key.indexOf(this.separator, prefix.length) : -1;
   }
 }
 
-function setOpen(folder: Folder, isOpen: boolean): void {
-  const { parent } = folder;
-  if (parent === null || folder.isOpen === isOpen) return;
-  if (isOpen) parent.open.push(folder);
-  else parent.open.splice(parent.open.indexOf(folder), 1);
-  parent.open.sort((a, b) => (a.prefix < b.prefix ? -1 : 1));
+/** The first path after a key, or after all keys of a folder. */
+function pathAfter({ path, folder }: Row): Bytes {
+  return folder ? endOfPrefix(path) : `${path}\0`;
 }
 
-/** Returns the index of `path`, or the index at which it would be inserted. */
-function placeOf(children: readonly Child[], path: Bytes): number {
+/** Removes a folder that is known to be empty, and any parents that become empty as a result. */
+function removeIfEmpty(folder: Folder): void {
+  const { parent, prefix } = folder;
+  if (parent === null || folder.next !== null || folder.children.length > 0) return;
+  const at = search(parent.children, prefix);
+  if (parent.children[at]?.folder === folder) parent.children.splice(at, 1);
+  removeIfEmpty(parent);
+}
+
+/** Returns the first index of `path`, or the index at which it would be inserted. */
+function search(rows: readonly Row[], path: Bytes): number {
   let low = 0;
-  let high = children.length;
+  let high = rows.length;
   while (low < high) {
     const middle = (low + high) >> 1;
-    if ((children[middle] as Child).path < path) low = middle + 1;
+    if (rows[middle]!.path < path) low = middle + 1;
     else high = middle;
   }
   return low;

@@ -20,50 +20,45 @@ export interface User {
   readonly roles: readonly string[];
 }
 
-export interface Users {
-  readonly isEnabled: boolean;
-  readonly users: readonly User[];
-  readonly roles: readonly Role[];
-}
-
 interface RawPermission {
   readonly permType?: PermissionType;
   readonly key?: string;
   readonly range_end?: string;
 }
 
-export async function readUsers(signal: AbortSignal): Promise<Users> {
-  const [{ enabled = false }, { users = [] }, { roles = [] }] = await Promise.all([
-    call<{ readonly enabled?: boolean }>('auth/status', {}, signal),
-    call<{ readonly users?: readonly string[] }>('auth/user/list', {}, signal),
-    call<{ readonly roles?: readonly string[] }>('auth/role/list', {}, signal),
-  ]);
+/** The fields that the responses of the Auth service may have. */
+interface AuthResponse {
+  readonly enabled?: boolean;
+  readonly users?: readonly string[];
+  readonly roles?: readonly string[];
+  readonly perm?: readonly RawPermission[];
+}
+
+export async function readUsers(signal: AbortSignal) {
+  const read = (path: string, request = {}) => call<AuthResponse>(`auth/${path}`, request, signal);
+  const readUser = async (name: string): Promise<User> => {
+    const { roles = [] } = await read('user/get', { name });
+    return { name, roles };
+  };
+  const readRole = async (name: string): Promise<Role> => {
+    const { perm = [] } = await read('role/get', { role: name });
+    return { name, permissions: perm.map(parsePermission) };
+  };
+  const { enabled } = await read('status');
+  const { users = [] } = await read('user/list');
+  const { roles = [] } = await read('role/list');
   return {
     isEnabled: enabled,
-    users: await Promise.all(
-      users.map(async (name) => {
-        const found = await call<{ readonly roles?: readonly string[] }>(
-          'auth/user/get',
-          { name },
-          signal,
-        );
-        return { name, roles: found.roles ?? [] };
-      }),
-    ),
-    roles: await Promise.all(
-      roles.map(async (name) => {
-        const { perm = [] } = await call<{ perm?: readonly RawPermission[] }>(
-          'auth/role/get',
-          { role: name },
-          signal,
-        );
-        return { name, permissions: perm.map(permissionOf) };
-      }),
-    ),
+    users: await Promise.all(users.map(readUser)),
+    roles: await Promise.all(roles.map(readRole)),
   };
 }
 
-function permissionOf({ permType = 'READ', key = '', range_end = '' }: RawPermission): Permission {
+function parsePermission({
+  permType = 'READ',
+  key = '',
+  range_end = '',
+}: RawPermission): Permission {
   return { type: permType, key: atob(key), end: atob(range_end) };
 }
 

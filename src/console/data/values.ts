@@ -1,9 +1,15 @@
 import { isAlias, isCollection, isNode, parseDocument, visit } from 'yaml';
-import { type Bytes, decodeText, encodeText } from './bytes.js';
+import {
+  type Bytes,
+  decodeText,
+  encodeText,
+  fromHexDigits,
+  shorten,
+  toHexDigits,
+} from './bytes.js';
 
-export type Format = 'text' | 'JSON' | 'YAML' | 'hex';
-
-export const FORMATS: readonly Format[] = ['text', 'JSON', 'YAML', 'hex'];
+export const FORMATS = ['text', 'JSON', 'YAML', 'hex'] as const;
+export type Format = (typeof FORMATS)[number];
 
 /** Larger values are not parsed, so that the page responds at once. */
 const MAX_PARSED = 256 * 1024;
@@ -32,16 +38,15 @@ function readableText(value: Bytes): string | null {
 }
 
 /** The start of a value, for lists. Takes the same time for any size. */
-export function summary(value: Bytes): string {
+export function summarize(value: Bytes): string {
   // A character takes up to four bytes. Do not cut inside a character or a line ending.
   const start = value.slice(0, 4 * (MAX_SUMMARY + 2));
   const whole = start === value ? value : start.replace(/(\r|[\xc0-\xff][\x80-\xbf]{0,3})$/, '');
-  const text = readableText(whole) ?? toHex(start);
-  return text.length > MAX_SUMMARY ? `${text.slice(0, MAX_SUMMARY)} …` : text;
+  return shorten(readableText(whole) ?? toHex(start), MAX_SUMMARY);
 }
 
 /** Never throws. Anything that the parsers cannot read is treated as text. */
-export function formatOf(value: Bytes): Format {
+export function detectFormat(value: Bytes): Format {
   const text = readableText(value);
   if (text === null) return 'hex';
   if (text.length > MAX_PARSED) return 'text';
@@ -70,14 +75,14 @@ export function present(value: Bytes, format: Format): Presentation {
 
 function presentText(text: string, format: Format): Presentation {
   if (format === 'YAML') return { text, read: readYaml };
-  if (format === 'text' || !isJson(text)) {
-    return { text, read: format === 'JSON' ? readJson : encodeText };
-  }
+  if (format === 'text') return { text, read: encodeText };
   // JSON without any white space is shown on several lines, and saved without white space again.
-  if (text.length > MAX_LAID_OUT || layOut(text, '') !== text) return { text, read: readJson };
-  const indented = layOut(text, '  ', MAX_LAID_OUT);
-  if (indented.length > MAX_LAID_OUT) return { text, read: readJson };
-  return { text: indented, read: (edited) => encodeText(layOut(checkedJson(edited), '')) };
+  if (text.length <= MAX_LAID_OUT && isJson(text) && layOut(text, '') === text) {
+    const indented = layOut(text, '  ', MAX_LAID_OUT);
+    const read = (edited: string) => encodeText(layOut(checkJson(edited), ''));
+    if (indented.length <= MAX_LAID_OUT) return { text: indented, read };
+  }
+  return { text, read: (edited) => encodeText(checkJson(edited)) };
 }
 
 function isJson(text: string): boolean {
@@ -89,17 +94,13 @@ function isJson(text: string): boolean {
   }
 }
 
-function checkedJson(text: string): string {
+function checkJson(text: string): string {
   try {
     JSON.parse(text);
   } catch (error) {
     throw new Error(`This is not valid JSON: ${(error as Error).message}`, { cause: error });
   }
   return text;
-}
-
-function readJson(text: string): Bytes {
-  return encodeText(checkedJson(text));
 }
 
 /**
@@ -159,16 +160,10 @@ export function layOut(json: string, indent: string, maxLength = Infinity): stri
   return text;
 }
 
-const HEX_LINE = 16;
-
 /** Two digits per byte, 16 bytes per line. */
 function toHex(value: Bytes): string {
-  const lines: string[] = [];
-  for (let at = 0; at < value.length; at += HEX_LINE) {
-    const bytes = [...value.slice(at, at + HEX_LINE)];
-    lines.push(bytes.map((byte) => byte.charCodeAt(0).toString(16).padStart(2, '0')).join(' '));
-  }
-  return lines.join('\n');
+  const lines = value.match(/.{1,16}/gs) ?? [];
+  return lines.map((line) => Array.from(line, toHexDigits).join(' ')).join('\n');
 }
 
 function fromHex(text: string): Bytes {
@@ -176,7 +171,5 @@ function fromHex(text: string): Bytes {
   if (digits.length % 2 !== 0 || /[^0-9a-fA-F]/.test(digits)) {
     throw new Error('Enter two hexadecimal digits for each byte.');
   }
-  return (digits.match(/../g) ?? [])
-    .map((pair) => String.fromCharCode(parseInt(pair, 16)))
-    .join('');
+  return digits.replace(/../g, fromHexDigits);
 }

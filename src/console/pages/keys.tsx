@@ -1,7 +1,8 @@
-import { useState } from 'preact/hooks';
-import { parseKey } from '../data/bytes.js';
-import { isReadOnly } from '../data/settings.js';
-import { CreateKey } from '../parts/create-key.js';
+import { call } from '../data/api.js';
+import { encodeText, parseKey } from '../data/bytes.js';
+import { saveKey } from '../data/keys.js';
+import { DialogButton, Field, type Fields, isReadOnly } from '../parts/dialog.js';
+import { options } from '../parts/elements.js';
 import { KeyPanel } from '../parts/key-panel.js';
 import { Tree } from '../parts/key-tree.js';
 import { parameter, setParameters } from '../router.js';
@@ -13,7 +14,6 @@ export function KeysPage() {
   const search = parameter('search');
   const separator = parameter('separator') || '/';
   const selected = parameter('key');
-  const [isCreating, setCreating] = useState(false);
   return (
     <div class={`keys ${selected === '' ? '' : 'has-selection'}`}>
       <section class="browser" aria-label="Keys">
@@ -28,14 +28,12 @@ export function KeysPage() {
             onInput={(event) => setParameters({ search: event.currentTarget.value }, true)}
           />
           <select
-            aria-label="Separator of folders"
-            title="Separator of folders"
+            aria-label="Folder separator"
+            title="Folder separator"
             value={separator}
             onChange={(event) => setParameters({ separator: event.currentTarget.value })}
           >
-            {[...new Set([...SEPARATORS, separator])].map((one) => (
-              <option key={one}>{one}</option>
-            ))}
+            {options([...new Set([...SEPARATORS, separator])])}
           </select>
         </div>
         <Tree
@@ -45,16 +43,13 @@ export function KeysPage() {
         />
         {!isReadOnly && (
           <div class="toolbar">
-            <button class="primary" onClick={() => setCreating(true)}>
-              New key
-            </button>
+            <NewKey prefix={search} />
           </div>
         )}
       </section>
       <section class="detail" aria-label="Selected key">
         {selected === '' ? <Hint /> : <KeyPanel key={selected} path={parseKey(selected)} />}
       </section>
-      {isCreating && <CreateKey prefix={search} onClose={() => setCreating(false)} />}
     </div>
   );
 }
@@ -69,4 +64,43 @@ function Hint() {
       </p>
     </div>
   );
+}
+
+function NewKey({ prefix }: { readonly prefix: string }) {
+  return (
+    <DialogButton label="New key" class="primary" action="Create" onSubmit={createKey}>
+      <Field label="Key" name="key" defaultValue={prefix} autofocus />
+      <label>
+        Value
+        <textarea name="value" rows={6} spellcheck={false} />
+      </label>
+      <details>
+        <summary>Expires</summary>
+        <Field
+          label="After this many seconds"
+          name="ttl"
+          type="number"
+          min={1}
+          placeholder="never"
+          required={false}
+        />
+        <Field
+          label="Or with this lease (hexadecimal ID)"
+          name="lease"
+          pattern="[0-9a-fA-F]{1,16}"
+          placeholder="none"
+          required={false}
+        />
+      </details>
+    </DialogButton>
+  );
+}
+
+async function createKey({ key = '', value = '', ttl, lease }: Fields): Promise<void> {
+  const { ID } = ttl
+    ? await call<{ readonly ID: string }>('lease/grant', { TTL: Number(ttl) })
+    : { ID: String(BigInt.asIntN(64, BigInt(`0x${lease || 0}`))) };
+  const { isSaved } = await saveKey(parseKey(key), encodeText(value), null, ID);
+  if (!isSaved) throw new Error('This key already exists. Select it to change its value.');
+  setParameters({ key });
 }

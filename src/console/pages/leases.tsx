@@ -1,86 +1,55 @@
-import { useLayoutEffect, useRef, useState } from 'preact/hooks';
+import { useLayoutEffect, useRef } from 'preact/hooks';
 import { call } from '../data/api.js';
-import { showKey, showKeyStart } from '../data/bytes.js';
-import { count, hexId } from '../data/cluster.js';
-import { duration } from '../data/format.js';
-import { type LeaseDetails, readLease, readLeaseIds } from '../data/leases.js';
-import { isReadOnly } from '../data/settings.js';
-import { FormDialog } from '../parts/dialog.js';
+import { showKey } from '../data/bytes.js';
+import { count, duration, hexId } from '../data/format.js';
+import { readLease, readLeaseIds } from '../data/leases.js';
+import { DialogButton } from '../parts/dialog.js';
+import { Failure, KeyLink, Loading } from '../parts/elements.js';
 import { useLoaded } from '../parts/hooks.js';
-import { Failure, LoadingPage } from '../parts/status.js';
 import { VirtualList } from '../parts/virtual-list.js';
-import { Link, linkTo, parameter } from '../router.js';
+import { parameter } from '../router.js';
 
 const REFRESH_MS = 1_000;
 const ROW_HEIGHT = 40;
 
 export function LeasesPage() {
   const { value: ids, failure } = useLoaded(readLeaseIds, [], REFRESH_MS);
-  const [revoked, setRevoked] = useState<LeaseDetails | null>(null);
   const list = useRef<HTMLDivElement | null>(null);
   const selected = parameter('lease');
-  const isLoaded = ids !== null;
+  const isLoaded = ids !== undefined;
   useLayoutEffect(() => {
     const index = ids?.findIndex((id) => hexId(id) === selected) ?? -1;
     if (list.current && index > 0) list.current.scrollTop = index * ROW_HEIGHT;
   }, [isLoaded, selected]);
-  if (ids === null) return <LoadingPage failure={failure} />;
+  if (!isLoaded) return <Loading failure={failure} />;
   return (
     <div class="page full">
       <h1>Leases</h1>
       <p class="muted">
-        The keys of a lease are deleted when nobody renews it in time.{' '}
-        {ids.length === 0
-          ? 'There are none.'
-          : `There ${ids.length === 1 ? 'is' : 'are'} ${count(ids.length, 'lease')}.`}
+        The keys of a lease are deleted unless a client renews it in time. The cluster has{' '}
+        {count(ids.length, 'lease')}.
       </p>
-      <Failure text={failure} />
+      <Failure failure={failure} />
       <VirtualList
-        length={ids.length}
+        items={ids}
         rowHeight={ROW_HEIGHT}
         list={list}
-        row={(index) => {
-          const id = ids[index] as string;
-          return (
-            <LeaseRow key={id} id={id} isSelected={hexId(id) === selected} onRevoke={setRevoked} />
-          );
-        }}
-        attributes={{ role: 'list', 'aria-label': 'Leases', tabIndex: 0 }}
+        row={(id) => <LeaseRow key={id} id={id} />}
+        role="list"
+        aria-label="Leases"
       />
-      {revoked && (
-        <FormDialog
-          title={`Revoke lease ${hexId(revoked.id)}`}
-          onClose={() => setRevoked(null)}
-          action="Revoke"
-          isDangerous
-
-          onSubmit={() => call('lease/revoke', { ID: revoked.id })}
-        >
-          <p>
-            {revoked.keys.length === 0
-              ? 'The lease has no keys.'
-              : `Its ${count(revoked.keys.length, 'key')} are deleted at once.`}
-          </p>
-        </FormDialog>
-      )}
     </div>
   );
 }
 
-interface LeaseRowProps {
-  readonly id: string;
-  readonly isSelected: boolean;
-  readonly onRevoke: (lease: LeaseDetails) => void;
-}
-
 /** Each row reads its own lease, so only the visible leases are read. */
-function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
+function LeaseRow({ id }: { readonly id: string }) {
   const { value: lease } = useLoaded((signal) => readLease(id, signal), [id], REFRESH_MS);
   const [first] = lease?.keys ?? [];
   return (
     <div
       role="listitem"
-      class={`lease ${isSelected ? 'current' : ''}`}
+      class={`lease ${hexId(id) === parameter('lease') ? 'current' : ''}`}
       style={{ height: `${ROW_HEIGHT}px` }}
     >
       <code>{hexId(id)}</code>
@@ -88,7 +57,6 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
         <>
           <span>
             <meter
-              min={0}
               max={Math.max(lease.grantedSeconds, 1)}
               value={lease.remainingSeconds}
               aria-label="Remaining time"
@@ -97,16 +65,19 @@ function LeaseRow({ id, isSelected, onRevoke }: LeaseRowProps) {
             <span class="muted">of {duration(lease.grantedSeconds)}</span>
           </span>
           <span class="keys-of-lease" title={lease.keys.map(showKey).join('\n')}>
-            {first === undefined ? (
-              <span class="muted">no keys</span>
-            ) : (
-              <Link to={linkTo('keys', { key: showKey(first) })}>{showKeyStart(first)}</Link>
-            )}
+            {first === undefined ? <span class="muted">no keys</span> : <KeyLink path={first} />}
             {lease.keys.length > 1 && (
               <span class="muted"> and {count(lease.keys.length - 1, 'more key')}</span>
             )}
           </span>
-          {!isReadOnly && <button onClick={() => onRevoke(lease)}>Revoke</button>}
+          <DialogButton
+            label="Revoke"
+            title={`Revoke lease ${hexId(id)}`}
+            isDangerous
+            onSubmit={() => call('lease/revoke', { ID: id })}
+          >
+            <p>This deletes the lease and {count(lease.keys.length, 'key')} immediately.</p>
+          </DialogButton>
         </>
       )}
     </div>

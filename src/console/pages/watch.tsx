@@ -1,77 +1,56 @@
-import { useEffect, useRef, useState } from 'preact/hooks';
-import { messageOf } from '../data/api.js';
-import { parseKey, showKey, showKeyStart } from '../data/bytes.js';
-import { CompactedError, type KeyEvent, prefixRange, readRange, watchKeys } from '../data/keys.js';
-import { summary } from '../data/values.js';
+import { useMemo, useState } from 'preact/hooks';
+import { type Bytes, endOfPrefix, parseKey, showKey } from '../data/bytes.js';
+import { CompactedError, type KeyEvent, readRange, watchKeys } from '../data/keys.js';
+import { summarize } from '../data/values.js';
+import { Failure, KeyLink } from '../parts/elements.js';
 import { useFollowed } from '../parts/hooks.js';
-import { Failure } from '../parts/status.js';
-import { Link, linkTo, parameter, setParameters } from '../router.js';
+import { parameter, setParameters } from '../router.js';
 
 const MAX_EVENTS = 500;
 /** The maximum total size of the events' keys and values, which are kept for filtering. */
 const MAX_EVENT_BYTES = 32 * 1024 * 1024;
 
 interface SeenEvent extends KeyEvent {
-  readonly number: number;
   readonly time: string;
+}
+
+/**
+ * Returns a function for `useFollowed` that yields the latest changes, the newest first. After an
+ * interruption, it continues where it stopped.
+ */
+function followChanges(prefix: Bytes) {
+  const end = endOfPrefix(prefix);
+  let events: readonly SeenEvent[] = [];
+  /** The last revision that was seen, or 0 to begin with the current one. */
+  let revision = 0;
+  return async function* (signal: AbortSignal) {
+    revision ||= (await readRange(prefix, end, { limit: 1, keys_only: true }, signal)).revision;
+    yield events;
+    try {
+      for await (const batch of watchKeys(prefix, end, revision + 1, signal)) {
+        const time = new Date().toLocaleTimeString('en-GB');
+        revision = batch.at(-1)!.entry.modRevision;
+        events = newest([...batch.map((event) => ({ ...event, time })).reverse(), ...events]);
+        yield events;
+      }
+    } catch (error) {
+      if (error instanceof CompactedError) revision = 0;
+      throw error;
+    }
+  };
 }
 
 /** The changes of all keys with a prefix, as they happen. */
 export function WatchPage() {
   const prefix = parameter('prefix');
   const filter = parameter('filter');
-  const [events, setEvents] = useState<readonly SeenEvent[]>([]);
-  const [isPaused, setPaused] = useState(false);
-  const [failure, setFailure] = useState<string | null>(null);
-  /** Events that arrive while the page is paused. */
-  const held = useRef<SeenEvent[]>([]);
-  const pausedNow = useRef(false);
-  pausedNow.current = isPaused;
-
-  /** The first revision that is not shown yet. 0: from now on. */
-  const fromRevision = useRef(0);
-  const lastNumber = useRef(0);
-
-  useEffect(() => {
-    fromRevision.current = 0;
-    held.current = [];
-    setEvents([]);
-    setFailure(null);
-  }, [prefix]);
-  const follow = async (signal: AbortSignal): Promise<void> => {
-    const range = prefixRange(parseKey(prefix));
-    try {
-      if (fromRevision.current === 0) {
-        const { revision } = await readRange(range.key, range.end, { countOnly: true, signal });
-        fromRevision.current = revision + 1;
-      }
-      setFailure(null);
-      for await (const batch of watchKeys(
-        { ...range, fromRevision: fromRevision.current },
-        signal,
-      )) {
-        const time = new Date().toLocaleTimeString('en-GB');
-        const seen = batch
-          .map((event) => ({ ...event, number: lastNumber.current++, time }))
-          .reverse();
-        fromRevision.current = (seen[0]?.entry.modRevision ?? 0) + 1;
-        held.current = newest([...seen, ...held.current]);
-        if (!pausedNow.current) setEvents(held.current);
-      }
-    } catch (error) {
-      if (error instanceof CompactedError) fromRevision.current = 0;
-      if (!signal.aborted) setFailure(messageOf(error));
-    }
-  };
-  useFollowed(follow, [prefix]);
-
-  const shown = events.filter(
+  const follow = useMemo(() => followChanges(parseKey(prefix)), [prefix]);
+  const { value: events = [], failure } = useFollowed(follow, [follow]);
+  /** The events that were shown when the user paused the page. */
+  const [paused, setPaused] = useState<readonly SeenEvent[] | null>(null);
+  const shown = (paused ?? events).filter(
     ({ entry }) => filter === '' || `${showKey(entry.key)} ${entry.value}`.includes(filter),
   );
-  const togglePause = (): void => {
-    if (isPaused) setEvents(held.current);
-    setPaused(!isPaused);
-  };
   return (
     <div class="page">
       <h1>Changes</h1>
@@ -93,24 +72,22 @@ export function WatchPage() {
           spellcheck={false}
           onInput={(event) => setParameters({ filter: event.currentTarget.value }, true)}
         />
-        <button aria-pressed={isPaused} onClick={togglePause}>
-          {isPaused ? 'Continue' : 'Pause'}
+        <button aria-pressed={paused !== null} onClick={() => setPaused(paused ? null : events)}>
+          {paused ? 'Resume' : 'Pause'}
         </button>
       </div>
-      <Failure text={failure} />
-      {shown.length === 0 && failure === null && <p class="muted">Waiting for changes …</p>}
+      <Failure failure={failure} />
+      {shown.length === 0 && !failure && <p class="muted">Waiting for changes …</p>}
       <ol class="events" aria-label="Changes">
-        {shown.map(({ number, time, isDelete, entry }) => (
-          <li key={number}>
+        {shown.map(({ time, isDelete, entry }) => (
+          <li key={`${entry.modRevision} ${entry.key}`}>
             <time class="muted">{time}</time>
             <span class={`tag ${isDelete ? 'bad' : entry.version === 1 ? 'good' : ''}`}>
               {isDelete ? 'deleted' : entry.version === 1 ? 'new' : 'changed'}
             </span>
             <span>
-              <Link to={linkTo('keys', { key: showKey(entry.key) })}>
-                {showKeyStart(entry.key)}
-              </Link>
-              {!isDelete && <code>{summary(entry.value)}</code>}
+              <KeyLink path={entry.key} />
+              {!isDelete && <code>{summarize(entry.value)}</code>}
             </span>
           </li>
         ))}

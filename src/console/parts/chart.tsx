@@ -23,8 +23,12 @@ export function Chart({ title, unit, times, series }: ChartProps) {
   const ref = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   useEffect(() => {
-    const container = ref.current as HTMLDivElement;
-    const color = (name: string): string => resolvedColor(container, name);
+    const container = ref.current!;
+    // A canvas cannot resolve a custom property to its color in the current theme.
+    const color = (name: string): string => {
+      container.style.color = `var(${name})`;
+      return getComputedStyle(container).color;
+    };
     const axis = {
       stroke: color('--muted'),
       grid: { stroke: color('--line'), width: 1 },
@@ -49,7 +53,6 @@ export function Chart({ title, unit, times, series }: ChartProps) {
         series: [
           {},
           ...series.map((one) => ({
-            label: one.label,
             stroke: color(one.color),
             width: 1.5,
             points: { show: false },
@@ -79,7 +82,7 @@ export function Chart({ title, unit, times, series }: ChartProps) {
         <strong>{title}</strong>
         {series.map(({ label, color, values }) => (
           <span key={label}>
-            <i style={{ background: `var(${color})` }} /> {label} {shown(values.at(-1), unit)}
+            <i style={{ background: `var(${color})` }} /> {label} {formatValue(values.at(-1), unit)}
           </span>
         ))}
       </figcaption>
@@ -92,18 +95,7 @@ function timeOfDay(unixSeconds: number): string {
   return new Date(unixSeconds * 1000).toLocaleTimeString('en-GB');
 }
 
-/**
- * Resolves a custom property to its color in the current theme, which a canvas cannot do itself.
- */
-function resolvedColor(container: HTMLElement, name: string): string {
-  const before = container.style.color;
-  container.style.color = `var(${name})`;
-  const { color } = getComputedStyle(container);
-  container.style.color = before;
-  return color;
-}
-
-function shown(value: number | null | undefined, unit: string): string {
+function formatValue(value: number | null | undefined, unit: string): string {
   if (value === null || value === undefined) return '–';
   return `${value >= 10 ? Math.round(value).toLocaleString('en') : value.toFixed(1)} ${unit}`;
 }

@@ -1,15 +1,34 @@
-import type { ComponentChildren } from 'preact';
-import { useEffect, useRef, useState } from 'preact/hooks';
-import { messageOf } from '../data/api.js';
+import { signal } from '@preact/signals';
+import type { ComponentChildren, InputHTMLAttributes } from 'preact';
+import { useEffect, useRef } from 'preact/hooks';
+import { Failure } from './elements.js';
+import { useAction } from './hooks.js';
 
-interface DialogProps {
+/**
+ * With `--console=read-only`, the console offers no changes. The cluster checks the permissions of
+ * the user in any case.
+ */
+export const isReadOnly = !!document.querySelector(
+  'meta[name="raftkv-console"][content="read-only"]',
+);
+
+interface DialogContent {
   readonly title: string;
   readonly children: ComponentChildren;
-  readonly onClose: () => void;
+}
+
+/**
+ * The dialog that is open. Pages list it among the inputs of their loads, so that they show at once
+ * what a dialog has changed.
+ */
+export const openDialog = signal<DialogContent | null>(null);
+
+export function closeDialog(): void {
+  openDialog.value = null;
 }
 
 /** A modal dialog. Escape closes it. */
-export function Dialog({ title, children, onClose }: DialogProps) {
+export function Dialog({ title, children }: DialogContent) {
   const ref = useRef<HTMLDialogElement>(null);
   useEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
@@ -18,7 +37,7 @@ export function Dialog({ title, children, onClose }: DialogProps) {
     return () => opener?.focus();
   }, []);
   return (
-    <dialog ref={ref} aria-label={title} onClose={onClose}>
+    <dialog ref={ref} aria-label={title} onClose={closeDialog}>
       <header>
         <h2>{title}</h2>
         <button class="quiet" aria-label="Close" onClick={() => ref.current?.close()}>
@@ -30,46 +49,37 @@ export function Dialog({ title, children, onClose }: DialogProps) {
   );
 }
 
-interface ActionFormProps {
+/** The values of a form by name. A checkbox is missing unless it is checked. */
+export type Fields = Readonly<Partial<Record<string, string>>>;
+
+interface FormProps {
   readonly children?: ComponentChildren;
   /** The label of the button, which says what happens. */
   readonly action: string;
   readonly isDangerous?: boolean;
-  /** If this throws, the message is shown and the form stays open. */
-  readonly onSubmit: (fields: FormData) => Promise<unknown>;
+  /** The command that does the same in a terminal. */
+  readonly command?: string;
+  /** If this rejects, the form shows the reason. */
+  readonly onSubmit: (fields: Fields) => Promise<unknown>;
   readonly onCancel?: () => void;
 }
 
-/** Fields, and a button that does something. */
-export function ActionForm({
-  children,
-  action,
-  isDangerous = false,
-  onSubmit,
-  onCancel,
-}: ActionFormProps) {
-  const [failure, setFailure] = useState<string | null>(null);
-  const [isBusy, setBusy] = useState(false);
-  const submit = async (event: SubmitEvent): Promise<void> => {
+export function Form({ children, action, isDangerous, command, onSubmit, onCancel }: FormProps) {
+  const { run, isBusy, failure } = useAction();
+  const submit = (event: SubmitEvent): void => {
     event.preventDefault();
-    setBusy(true);
-    setFailure(null);
-    try {
-      await onSubmit(new FormData(event.target as HTMLFormElement));
-    } catch (error) {
-      setFailure(messageOf(error));
-    } finally {
-      setBusy(false);
-    }
+    const fields = new FormData(event.target as HTMLFormElement);
+    run(() => onSubmit(Object.fromEntries(fields) as Fields));
   };
   return (
-    <form class="action" onSubmit={(event) => void submit(event)}>
+    <form class="action" onSubmit={submit}>
       {children}
-      {failure !== null && (
-        <p class="failure" role="alert">
-          {failure}
+      {command && (
+        <p class="muted">
+          Equivalent command: <code>{command}</code>
         </p>
       )}
+      <Failure failure={failure} />
       <div class="buttons">
         {onCancel && (
           <button type="button" onClick={onCancel}>
@@ -84,34 +94,42 @@ export function ActionForm({
   );
 }
 
-/** A dialog with a form. It closes when the action has succeeded. */
-export function FormDialog({
-  title,
-  onClose,
-  onSubmit,
-  ...form
-}: DialogProps & Omit<ActionFormProps, 'onCancel'>) {
+interface DialogButtonProps extends Omit<FormProps, 'action'> {
+  readonly label: string;
+  /** The title of the dialog and the label of its button. Both default to `label`. */
+  readonly title?: string;
+  readonly action?: string;
+  readonly class?: string;
+  /** The button is also offered by a read-only console. */
+  readonly changesNothing?: boolean;
+}
+
+/**
+ * A button that opens a dialog with a form, which closes when the action has succeeded. The dialog
+ * keeps the properties that the button had when it was clicked, so it acts on what the user saw.
+ */
+export function DialogButton({ label, title = label, ...props }: DialogButtonProps) {
+  if (isReadOnly && !props.changesNothing) return null;
+  const submit = async (fields: Fields): Promise<void> => {
+    await props.onSubmit(fields);
+    // The user may have opened another dialog in the meantime.
+    if (openDialog.value === dialog) closeDialog();
+  };
+  const form = <Form action={label} {...props} onSubmit={submit} onCancel={closeDialog} />;
+  const dialog: DialogContent = { title, children: form };
   return (
-    <Dialog title={title} onClose={onClose}>
-      <ActionForm
-        {...form}
-        onSubmit={(fields) => onSubmit(fields).then(onClose)}
-        onCancel={onClose}
-      />
-    </Dialog>
+    <button class={props.class} onClick={() => (openDialog.value = dialog)}>
+      {label}
+    </button>
   );
 }
 
-/** Shows how to do the same in a terminal. */
-export function Equivalent({ command }: { readonly command: string }) {
+/** A labelled input. It is required unless `required` is false. */
+export function Field({ label, ...input }: InputHTMLAttributes & { readonly label: string }) {
   return (
-    <p class="muted">
-      The same in a terminal: <code>{command}</code>
-    </p>
+    <label>
+      {label}
+      <input required autocomplete="off" spellcheck={false} {...input} />
+    </label>
   );
-}
-
-export function textIn(fields: FormData, name: string): string {
-  const value = fields.get(name);
-  return typeof value === 'string' ? value : '';
 }

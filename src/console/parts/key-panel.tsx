@@ -1,8 +1,7 @@
 import { useEffect, useMemo, useState } from 'preact/hooks';
-import { call, messageOf } from '../data/api.js';
+import { call } from '../data/api.js';
 import { type Bytes, parseKey, showKey } from '../data/bytes.js';
-import { hexId } from '../data/cluster.js';
-import { duration, number, size } from '../data/format.js';
+import { duration, hexId, number, size } from '../data/format.js';
 import {
   deleteKey,
   followKey,
@@ -11,48 +10,25 @@ import {
   renameKey,
   saveKey,
 } from '../data/keys.js';
-import { isReadOnly } from '../data/settings.js';
-import { type Format, formatOf, FORMATS, present } from '../data/values.js';
+import { detectFormat, type Format, FORMATS, present } from '../data/values.js';
 import { Link, linkTo, setParameters } from '../router.js';
-import { FormDialog, textIn } from './dialog.js';
+import { DialogButton, Field, type Fields, isReadOnly } from './dialog.js';
 import { Differences } from './differences.js';
-import { Fact } from './fact.js';
+import { Fact, Failure, options } from './elements.js';
 import { History } from './history.js';
-import { useFollowed, useLoaded } from './hooks.js';
-import { Failure } from './status.js';
+import { useAction, useFollowed, useLoaded } from './hooks.js';
 
-/** `current` is undefined until the key is read, and null if it does not exist. */
-function useKey(path: Bytes) {
-  const [state, setState] = useState<KeyState | null>(null);
-  const [failure, setFailure] = useState<string | null>(null);
-  const follow = async (signal: AbortSignal): Promise<void> => {
-    try {
-      for await (const next of followKey(path, signal)) {
-        setState(next);
-        setFailure(null);
-      }
-    } catch (error) {
-      if (!signal.aborted) setFailure(messageOf(error));
-    }
-  };
-  useFollowed(follow, [path]);
-  /** Adopts the key's state from the response to a write, unless a newer state is known. */
-  const onSeen = (next: KeyState): void =>
-    setState((last) => (last && last.revision >= next.revision ? last : next));
-  return { current: state?.entry, failure, onSeen };
+function leave(): void {
+  setParameters({ key: null });
 }
 
 /** Shows one key. The page is keyed by the path, so that another key gets new state. */
 export function KeyPanel({ path }: { readonly path: Bytes }) {
-  const { current, failure, onSeen } = useKey(path);
-  const [view, setView] = useState<'value' | 'history'>('value');
-  /** The open dialog, with the version of the key for which it was opened. */
-  const [dialog, setDialog] = useState<{
-    readonly kind: 'rename' | 'delete';
-    readonly entry: KeyEntry;
-  } | null>(null);
-  const close = (): void => setDialog(null);
-  const leave = (): void => setParameters({ key: null });
+  const { value: watched, failure } = useFollowed((signal) => followKey(path, signal), []);
+  /** The response to a write may arrive before the watch reports it. */
+  const [written, setWritten] = useState<KeyState | null>(null);
+  const state = watched && written && written.revision > watched.revision ? written : watched;
+  const [view, setView] = useState<'Value' | 'History'>('Value');
   return (
     <article class="key-panel">
       <header>
@@ -67,44 +43,35 @@ export function KeyPanel({ path }: { readonly path: Bytes }) {
           ✕
         </button>
       </header>
-      <Failure text={failure} />
-      {current === undefined && failure === null && <p class="muted">Loading …</p>}
-      {current && <Facts entry={current} />}
-      {current !== undefined && (
-        <div class="toolbar">
-          <div role="tablist" aria-label="View" class="tabs">
-            {(['value', 'history'] as const).map((one) => (
-              <button
-                key={one}
-                role="tab"
-                aria-selected={view === one}
-                onClick={() => setView(one)}
-              >
-                {one === 'value' ? 'Value' : 'History'}
-              </button>
-            ))}
+      <Failure failure={failure} />
+      {!state && !failure && <p class="muted">Loading …</p>}
+      {state && (
+        <>
+          {state.entry && <Facts entry={state.entry} />}
+          <div class="toolbar">
+            <div role="tablist" aria-label="View" class="tabs">
+              {(['Value', 'History'] as const).map((one) => (
+                <button
+                  key={one}
+                  role="tab"
+                  aria-selected={view === one}
+                  onClick={() => setView(one)}
+                >
+                  {one}
+                </button>
+              ))}
+            </div>
+            <span class="space" />
+            {state.entry && <RenameAndDelete entry={state.entry} />}
           </div>
-          <span class="space" />
-          {current && !isReadOnly && (
-            <>
-              <button onClick={() => setDialog({ kind: 'rename', entry: current })}>Rename</button>
-              <button onClick={() => setDialog({ kind: 'delete', entry: current })}>Delete</button>
-            </>
+          {view === 'History' && (
+            <History path={path} current={state.entry} onRestored={() => setView('Value')} />
           )}
-        </div>
-      )}
-      {current !== undefined && view === 'history' && (
-        <History path={path} current={current} onRestored={() => setView('value')} />
-      )}
-      {/* Hidden instead of removed, so that unsaved edits survive viewing the history. */}
-      {current !== undefined && (
-        <div hidden={view !== 'value'}>
-          <Editor path={path} current={current} onSeen={onSeen} />
-        </div>
-      )}
-      {dialog?.kind === 'rename' && <Rename entry={dialog.entry} onClose={close} />}
-      {dialog?.kind === 'delete' && (
-        <Delete entry={dialog.entry} onClose={close} onDeleted={leave} />
+          {/* Hidden instead of removed, so that unsaved edits survive viewing the history. */}
+          <div hidden={view !== 'Value'}>
+            <Editor path={path} current={state.entry} onWritten={setWritten} />
+          </div>
+        </>
       )}
     </article>
   );
@@ -135,7 +102,7 @@ function Remaining({ lease }: { readonly lease: string }) {
     [lease],
     1_000,
   );
-  const left = value === null ? '…' : `in ${duration(Math.max(0, Number(value.TTL ?? 0)))}`;
+  const left = value ? `in ${duration(Math.max(0, Number(value.TTL ?? 0)))}` : '…';
   return <Link to={linkTo('leases', { lease: hexId(lease) })}>{left}</Link>;
 }
 
@@ -150,16 +117,16 @@ interface EditorProps {
   readonly path: Bytes;
   /** Null: the key does not exist. */
   readonly current: KeyEntry | null;
-  readonly onSeen: (state: KeyState) => void;
+  readonly onWritten: (state: KeyState) => void;
 }
 
 /**
  * Edits the value as text. Saving succeeds only if the key has not changed since it was shown.
  * Otherwise the editor shows both versions for comparison.
  */
-function Editor({ path, current, onSeen }: EditorProps) {
+function Editor({ path, current, onWritten }: EditorProps) {
   const [edit, setEdit] = useState<Edit | null>(null);
-  const [isSaving, setSaving] = useState(false);
+  const saving = useAction();
   /**
    * The version that the text is based on. Without edits, changes by other clients appear at once.
    */
@@ -167,8 +134,7 @@ function Editor({ path, current, onSeen }: EditorProps) {
   /** Null: the format that fits the value. */
   const [chosen, setChosen] = useState<Format | null>(null);
   const stored = base?.value ?? '';
-  const format = useMemo(() => chosen ?? formatOf(stored), [chosen, stored]);
-  const [failure, setFailure] = useState<string | null>(null);
+  const format = useMemo(() => chosen ?? detectFormat(stored), [chosen, stored]);
   const shown = useMemo(() => present(stored, format), [stored, format]);
   const text = edit?.text ?? shown.text;
   const hasChanged = current ? current.modRevision > (base?.modRevision ?? 0) : base !== null;
@@ -185,37 +151,15 @@ function Editor({ path, current, onSeen }: EditorProps) {
   };
   const reset = (): void => {
     setEdit(null);
-    setFailure(null);
+    saving.reset();
   };
-  const save = async (): Promise<void> => {
-    if (!edit || isSaving) return;
-    setSaving(true);
-    setFailure(null);
-    try {
-      const value = shown.read(text);
-      const result = await saveKey(path, value, base?.modRevision ?? 0, base?.lease);
-      if (!result.isSaved) {
-        onSeen({ entry: result.current, revision: result.revision }); // both versions are shown
-        return;
-      }
-      const version = (base?.version ?? 0) + 1;
-      const createRevision = base?.createRevision ?? result.revision;
-      const lease = base?.lease ?? '0';
-      const entry = {
-        key: path,
-        value,
-        modRevision: result.revision,
-        createRevision,
-        version,
-        lease,
-      };
-      onSeen({ entry, revision: result.revision });
-      setEdit(null);
-    } catch (error) {
-      setFailure(messageOf(error));
-    } finally {
-      setSaving(false);
-    }
+  const save = (): void => {
+    if (!edit || saving.isBusy) return;
+    saving.run(async () => {
+      const written = await saveKey(path, shown.read(text), base);
+      onWritten(written);
+      if (written.isSaved) setEdit(null);
+    });
   };
 
   if (current === null && !edit) {
@@ -228,7 +172,7 @@ function Editor({ path, current, onSeen }: EditorProps) {
   }
   return (
     <div class="editor">
-      {edit && hasChanged && !isSaving && (
+      {edit && hasChanged && !saving.isBusy && (
         <Conflict
           mine={text}
           theirs={current === null ? null : present(current.value, format).text}
@@ -239,20 +183,16 @@ function Editor({ path, current, onSeen }: EditorProps) {
       <textarea
         aria-label="Value"
         value={text}
-        readOnly={isReadOnly || isSaving}
+        readOnly={isReadOnly || saving.isBusy}
         spellcheck={false}
         onInput={(event) => change(event.currentTarget.value)}
         onKeyDown={(event) => {
           if (!(event.ctrlKey || event.metaKey) || event.key.toLowerCase() !== 's') return;
           event.preventDefault();
-          void save();
+          save();
         }}
       />
-      {failure !== null && (
-        <p class="failure" role="alert">
-          {failure}
-        </p>
-      )}
+      <Failure failure={saving.failure} />
       <div class="toolbar">
         <label class="inline">
           Shown as
@@ -262,9 +202,7 @@ function Editor({ path, current, onSeen }: EditorProps) {
             title={edit ? 'Save or discard your changes first' : undefined}
             onChange={(event) => setChosen(event.currentTarget.value as Format)}
           >
-            {FORMATS.map((one) => (
-              <option key={one}>{one}</option>
-            ))}
+            {options(FORMATS)}
           </select>
         </label>
         <button onClick={() => void navigator.clipboard?.writeText(text)}>Copy</button>
@@ -272,12 +210,7 @@ function Editor({ path, current, onSeen }: EditorProps) {
         {edit && !isReadOnly && (
           <>
             <button onClick={reset}>Discard</button>
-            <button
-              class="primary"
-              title="Ctrl+S"
-              disabled={hasChanged}
-              onClick={() => void save()}
-            >
+            <button class="primary" title="Ctrl+S" disabled={hasChanged} onClick={save}>
               Save
             </button>
           </>
@@ -299,10 +232,8 @@ function Conflict({ mine, theirs, onKeepMine, onTakeTheirs }: ConflictProps) {
   return (
     <div class="conflict" role="alert">
       <p>
-        <strong>
-          {theirs === null ? 'Somebody deleted this key' : 'Somebody changed this key'}
-        </strong>{' '}
-        while you were editing it. Nothing was overwritten.
+        <strong>Another client {theirs === null ? 'deleted' : 'changed'} this key</strong> while you
+        were editing it. Nothing was overwritten.
       </p>
       {theirs !== null && (
         <div class="versions">
@@ -324,50 +255,31 @@ function Conflict({ mine, theirs, onKeepMine, onTakeTheirs }: ConflictProps) {
   );
 }
 
-interface EntryDialogProps {
-  readonly entry: KeyEntry;
-  readonly onClose: () => void;
-}
-
-function Rename({ entry, onClose }: EntryDialogProps) {
-  const rename = async (fields: FormData): Promise<void> => {
-    const name = textIn(fields, 'key');
-    const result = await renameKey(entry, parseKey(name));
-    if (!result.isSaved) {
-      throw new Error('The key has changed, or a key with the new name exists already.');
-    }
-    setParameters({ key: name });
+function RenameAndDelete({ entry }: { readonly entry: KeyEntry }) {
+  const rename = async ({ key = '' }: Fields): Promise<void> => {
+    const { isSaved } = await renameKey(entry, parseKey(key));
+    if (!isSaved)
+      throw new Error('The key has changed, or a key with the new name already exists.');
+    setParameters({ key });
   };
-  return (
-    <FormDialog title="Rename key" onClose={onClose} action="Rename" onSubmit={rename}>
-      <label>
-        New name
-        <input name="key" value={showKey(entry.key)} required autofocus spellcheck={false} />
-      </label>
-      <p class="muted">
-        The value is written to the new key and the old key is deleted, in one transaction.
-      </p>
-    </FormDialog>
-  );
-}
-
-function Delete({
-  entry,
-  onClose,
-  onDeleted,
-}: EntryDialogProps & { readonly onDeleted: () => void }) {
   const remove = async (): Promise<void> => {
-    const result = await deleteKey(entry.key, entry.modRevision);
-    if (!result.isSaved) {
-      throw new Error('The key has changed in the meantime, so it was not deleted.');
-    }
-    onDeleted();
+    const { isSaved } = await deleteKey(entry);
+    if (!isSaved) throw new Error('The key has changed in the meantime, so it was not deleted.');
+    leave();
   };
   return (
-    <FormDialog title="Delete key" onClose={onClose} action="Delete" isDangerous onSubmit={remove}>
-      <p>
-        Delete <code>{showKey(entry.key)}</code>? Its history remains until the next compaction.
-      </p>
-    </FormDialog>
+    <>
+      <DialogButton label="Rename" title="Rename key" onSubmit={rename}>
+        <Field label="New name" name="key" defaultValue={showKey(entry.key)} autofocus />
+        <p class="muted">
+          The value is written to the new key and the old key is deleted, in one transaction.
+        </p>
+      </DialogButton>
+      <DialogButton label="Delete" title="Delete key" isDangerous onSubmit={remove}>
+        <p>
+          Delete <code>{showKey(entry.key)}</code>? Its history remains until the next compaction.
+        </p>
+      </DialogButton>
+    </>
   );
 }

@@ -1,9 +1,8 @@
-import { type Signal, useSignal } from '@preact/signals';
-import type { RefObject } from 'preact';
-import { useEffect, useLayoutEffect, useMemo, useRef, useState } from 'preact/hooks';
-import { type Bytes, parseKey, showKey, showKeyStart } from '../data/bytes.js';
-import { CompactedError, prefixRange, watchKeys } from '../data/keys.js';
-import { type Child, type Folder, KeyTree, type Place, type Row } from '../data/tree.js';
+import { useSignal } from '@preact/signals';
+import { useEffect, useLayoutEffect, useMemo, useRef } from 'preact/hooks';
+import { type Bytes, endOfPrefix, parseKey, showKey, showKeyStart } from '../data/bytes.js';
+import { CompactedError, watchKeys } from '../data/keys.js';
+import { KeyTree, type Row } from '../data/tree.js';
 import { parameter, setParameters } from '../router.js';
 import { useFollowed } from './hooks.js';
 import { SearchEverywhere } from './search-everywhere.js';
@@ -23,31 +22,56 @@ interface TreeProps {
 export function Tree({ prefix, separator }: TreeProps) {
   // Search results are shown as a flat list, because folders would get in the way.
   const tree = useMemo(() => new KeyTree(prefix, prefix === '' ? separator : ''), []);
+  const rows = tree.rows.value;
   const selected = parameter('key');
-  const focus = useSignal<Place | null>(null);
-  const list = useRef<HTMLDivElement | null>(null);
   const isTooBusy = useLiveChanges(tree);
-  const { value: changes } = tree.changes;
-  const position = usePosition(tree, list, focus, changes);
+  const { list, focused, setFocus, show, onScroll } = usePosition(tree);
   useLayoutEffect(() => {
-    if (selected !== '' && parseKey(selected).startsWith(prefix)) {
-      position.show(tree.reveal(parseKey(selected)));
-    }
+    const key = parseKey(selected);
+    if (key !== '' && key.startsWith(prefix)) show(tree.reveal(key));
   }, [selected]);
-  const length = tree.rowCount;
-  const focused = focus.value === null ? -1 : tree.indexOf(focus.value);
-  const setFocus = (index: number): void => {
-    focus.value = tree.placeOf(tree.row(index));
-    position.keep();
+  const onKeyDown = (event: KeyboardEvent): void => {
+    const target = handleKey(tree, Math.max(focused, 0), event.key);
+    if (target === null) return;
+    event.preventDefault();
+    const index = Math.min(Math.max(target, 0), rows.length - 1);
+    if (index !== focused) setFocus(rows[index]!);
+    scrollTo(list.current!, index);
+  };
+  /** A row is a single element, because dozens appear in each frame while the user scrolls. */
+  const renderRow = (row: Row, index: number) => {
+    const { path, parent, folder } = row;
+    if (row.isPlaceholder) return <Placeholder key={index} tree={tree} row={row} />;
+    const shown = showKey(path);
+    const name = showKeyStart(tree.separator === '' ? path : path.slice(parent.prefix.length));
+    return (
+      <div
+        key={index}
+        id={`row-${index}`}
+        role="treeitem"
+        aria-level={parent.depth + 1}
+        aria-expanded={folder?.isOpen}
+        aria-selected={!folder && shown === selected}
+        class={`item ${folder ? 'folder' : 'key'} ${index === focused ? 'focused' : ''}`}
+        style={rowStyle(row)}
+        title={shown}
+        onClick={() => {
+          setFocus(row);
+          activate(tree, row);
+        }}
+      >
+        {name || '(the folder itself is a key)'}
+      </div>
+    );
   };
   return (
     <>
       {isTooBusy && (
         <p class="notice">
-          Too many changes to show them as they happen. Search again to see the current keys.
+          The keys change too quickly for live updates. Search again to see the current keys.
         </p>
       )}
-      {length === 0 ? (
+      {rows.length === 0 ? (
         <p class="muted">
           {prefix === ''
             ? 'There are no keys yet. “New key” creates the first one.'
@@ -55,40 +79,25 @@ export function Tree({ prefix, separator }: TreeProps) {
         </p>
       ) : (
         <VirtualList
-          length={length}
+          items={rows}
           rowHeight={ROW_HEIGHT}
           list={list}
-          row={(index) => (
-            <TreeRow
-              key={index}
-              tree={tree}
-              row={tree.row(index)}
-              index={index}
-              isFocused={index === focused}
-              selected={selected}
-              onClick={() => setFocus(index)}
-            />
-          )}
-          attributes={{
-            role: 'tree',
-            'aria-label': 'Keys',
-            tabIndex: 0,
-            'aria-activedescendant': focused >= 0 ? `row-${focused}` : undefined,
-            onScroll: position.keep,
-            onFocus: () => focused < 0 && setFocus(0),
-            onKeyDown: (event: KeyboardEvent) => {
-              const target = moved(tree, Math.max(focused, 0), event.key);
-              if (target === null) return;
-              event.preventDefault();
-              if (target !== focused) setFocus(target);
-              if (list.current) scrollTo(list.current, target);
-            },
-          }}
+          row={renderRow}
+          role="tree"
+          aria-label="Keys"
+          aria-activedescendant={focused >= 0 ? `row-${focused}` : undefined}
+          onScroll={onScroll}
+          onFocus={() => focused < 0 && setFocus(rows[0]!)}
+          onKeyDown={onKeyDown}
         />
       )}
-      {prefix !== '' && <SearchEverywhere text={prefix} isUrgent={length === 0} />}
+      {prefix !== '' && <SearchEverywhere text={prefix} hasNoPrefixMatch={rows.length === 0} />}
     </>
   );
+}
+
+function rowStyle({ parent }: Row) {
+  return { height: `${ROW_HEIGHT}px`, paddingLeft: `${8 + parent.depth * 16}px` };
 }
 
 /** Scrolls as little as necessary. */
@@ -99,165 +108,126 @@ function scrollTo(list: HTMLElement, index: number): void {
   else if (list.scrollTop < lowest) list.scrollTop = lowest;
 }
 
-/** Keeps the rows where they are on the screen when others add or remove keys above them. */
-function usePosition(
-  tree: KeyTree,
-  list: RefObject<HTMLDivElement | null>,
-  focus: Signal<Place | null>,
-  changes: number,
-) {
+/**
+ * Tracks the focused row, and keeps the rows where they are on the screen when other clients add or
+ * remove keys above them.
+ */
+function usePosition(tree: KeyTree) {
+  const list = useRef<HTMLDivElement | null>(null);
+  const focus = useSignal<Row | null>(null);
   /** The focused row if it is visible, otherwise the first visible one. */
-  const anchor = useRef<{ readonly place: Place; readonly index: number } | null>(null);
-  const awaited = useRef<Place | null>(null);
-  /** Must be called after the user has scrolled or moved the focus. */
-  const keep = (): void => {
-    if (!list.current || tree.rowCount === 0) return;
+  const anchor = useRef<{ readonly row: Row; readonly index: number } | null>(null);
+  const awaited = useRef<Row | null>(null);
+  /** The index of a row, or -1 if it is not in the tree. */
+  const find = (row: Row | null): number => {
+    const index = row ? tree.indexOf(row) : -1;
+    return tree.rows.value[index]?.path === row?.path ? index : -1;
+  };
+  const updateAnchor = (): void => {
+    if (!list.current) return;
+    const rows = tree.rows.value;
     const { scrollTop, clientHeight } = list.current;
-    const first = Math.min(Math.floor(scrollTop / ROW_HEIGHT), tree.rowCount - 1);
-    const place = focus.peek();
-    const focused = place && tree.has(place) ? tree.indexOf(place) : -1;
-    const index =
-      focused >= first && focused * ROW_HEIGHT < scrollTop + clientHeight ? focused : first;
-    anchor.current = { place: tree.placeOf(tree.row(index)), index };
+    const first = Math.min(Math.floor(scrollTop / ROW_HEIGHT), rows.length - 1);
+    const focused = find(focus.value);
+    const isVisible = focused >= first && focused * ROW_HEIGHT < scrollTop + clientHeight;
+    const index = isVisible ? focused : first;
+    anchor.current = rows[index] ? { row: rows[index], index } : null;
     if (scrollTop > 0) awaited.current = null;
   };
-  const follow = (): void => {
+  const followRows = (): void => {
     if (!list.current) return;
-    if (awaited.current && tree.has(awaited.current)) {
-      scrollTo(list.current, tree.indexOf(awaited.current));
+    const awaitedIndex = find(awaited.current);
+    if (awaitedIndex >= 0) {
+      scrollTo(list.current, awaitedIndex);
       awaited.current = null;
     } else if (anchor.current) {
-      const { place, index } = anchor.current;
-      const now = tree.indexOf(place);
+      const { row, index } = anchor.current;
+      const now = tree.indexOf(row);
       if (list.current.scrollTop > 0) list.current.scrollTop += (now - index) * ROW_HEIGHT;
       // At the top of the list, new keys push the others down, but the focused row stays in view.
       else if (now !== index) scrollTo(list.current, now);
     }
-    keep();
+    updateAnchor();
   };
-  useLayoutEffect(follow, [changes]);
+  useLayoutEffect(followRows, [tree.rows.value]);
+  const setFocus = (row: Row): void => {
+    focus.value = row;
+    updateAnchor();
+  };
   /** Moves the focus to a row, which is scrolled into view as soon as it is loaded. */
-  const show = (place: Place): void => {
-    focus.value = awaited.current = place;
-    follow();
+  const show = (row: Row): void => {
+    focus.value = awaited.current = row;
+    followRows();
   };
-  return { keep, show };
+  const focused = focus.value ? tree.indexOf(focus.value) : -1;
+  return { list, focused, setFocus, show, onScroll: updateAnchor };
 }
+
+/** By how many rows a key moves the focus. */
+const STEPS: Readonly<Record<string, number>> = {
+  ArrowDown: 1,
+  ArrowUp: -1,
+  PageDown: 20,
+  PageUp: -20,
+  End: Infinity,
+  Home: -Infinity,
+};
 
 /**
- * Handles a key press in the tree. Returns the row that gets the focus; null: the key has no
- * meaning here.
+ * Handles a key press in the tree. Returns the index that gets the focus, which may be out of
+ * range, or null if the key has no meaning here.
  */
-function moved(tree: KeyTree, at: number, pressed: string): number | null {
-  const last = tree.rowCount - 1;
-  const row = tree.row(at);
-  const folder = row.kind === 'child' ? row.child.folder : null;
+function handleKey(tree: KeyTree, at: number, pressed: string): number | null {
+  const row = tree.rows.value[at]!;
+  const { folder, parent } = row;
   switch (pressed) {
-    case 'ArrowDown':
-      return Math.min(at + 1, last);
-    case 'ArrowUp':
-      return Math.max(at - 1, 0);
-    case 'Home':
-      return 0;
-    case 'End':
-      return last;
-    case 'PageDown':
-      return Math.min(at + 20, last);
-    case 'PageUp':
-      return Math.max(at - 20, 0);
     case 'ArrowRight':
-      if (folder && !folder.isOpen) tree.open(folder);
-      else if (folder) return Math.min(at + 1, last);
+      if (folder?.isOpen) return at + 1;
+      if (folder) tree.toggle(folder);
       return at;
-    case 'ArrowLeft': {
-      if (folder?.isOpen) {
-        tree.close(folder);
-        return at;
-      }
-      const { parent } = row;
-      return parent.parent
-        ? tree.indexOf({ parent: parent.parent.prefix, path: parent.prefix })
-        : at;
-    }
+    case 'ArrowLeft':
+      if (folder?.isOpen) tree.toggle(folder);
+      else if (parent.parent) return tree.indexOf({ parent: parent.parent, path: parent.prefix });
+      return at;
     case 'Enter':
     case ' ':
-      if (row.kind === 'child') activate(tree, row.child);
+      if (!row.isPlaceholder) activate(tree, row);
       return at;
     default:
-      return null;
+      return STEPS[pressed] ? at + STEPS[pressed] : null;
   }
 }
 
-function activate(tree: KeyTree, { path, folder }: Child): void {
-  if (!folder) setParameters({ key: showKey(path) });
-  else if (folder.isOpen) tree.close(folder);
-  else tree.open(folder);
+function activate(tree: KeyTree, { path, folder }: Row): void {
+  if (folder) tree.toggle(folder);
+  else setParameters({ key: showKey(path) });
 }
 
-interface TreeRowProps {
-  readonly tree: KeyTree;
-  readonly row: Row;
-  readonly index: number;
-  readonly isFocused: boolean;
-  /** The key that is selected in the URL. */
-  readonly selected: string;
-  readonly onClick: () => void;
-}
-
-/** Renders a single element, because dozens of rows appear in each frame while the user scrolls. */
-function TreeRow({ tree, row, index, isFocused, selected, onClick }: TreeRowProps) {
-  const style = { height: `${ROW_HEIGHT}px`, paddingLeft: `${8 + row.depth * 16}px` };
-  if (row.kind === 'more') return <MoreRow tree={tree} folder={row.parent} style={style} />;
-  const { path, folder } = row.child;
-  const shown = showKey(path);
-  const name = showKeyStart(tree.separator === '' ? path : path.slice(row.parent.prefix.length));
-  return (
-    <div
-      id={`row-${index}`}
-      role="treeitem"
-      aria-level={row.depth + 1}
-      aria-expanded={folder ? folder.isOpen : undefined}
-      aria-selected={folder === null && shown === selected}
-      class={`item ${folder ? 'folder' : 'key'} ${isFocused ? 'focused' : ''}`}
-      style={style}
-      title={shown}
-      onClick={() => {
-        onClick();
-        activate(tree, row.child);
-      }}
-    >
-      {name === '' ? '(the folder itself is a key)' : name}
-    </div>
-  );
-}
-
-interface MoreRowProps {
-  readonly tree: KeyTree;
-  readonly folder: Folder;
-  readonly style: { readonly height: string; readonly paddingLeft: string };
-}
+/** Time until children that could not be loaded are requested again. */
+const RETRY_MS = 5_000;
 
 /** Loads more children as soon as it is visible. */
-function MoreRow({ tree, folder, style }: MoreRowProps) {
+function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row }) {
+  const { failure } = row.parent;
+  const load = () => void tree.loadMore(row.parent);
   useEffect(() => {
-    let timer = 0;
-    if (folder.failure === null) void tree.loadMore(folder);
-    else timer = setTimeout(() => void tree.loadMore(folder), RETRY_MS);
+    const timer = setTimeout(load, failure ? RETRY_MS : 0);
     return () => clearTimeout(timer);
-  });
-  if (folder.failure === null) {
-    return (
-      <div class="item muted" role="treeitem" aria-busy="true" aria-selected="false" style={style}>
-        Loading …
-      </div>
-    );
-  }
+  }, [row]);
   return (
-    <div class="item failure" role="treeitem" aria-selected="false" style={style}>
-      {folder.failure}
-      <button class="quiet" onClick={() => void tree.loadMore(folder)}>
-        Try again
-      </button>
+    <div
+      class={`item ${failure ? 'failure' : 'muted'}`}
+      role="treeitem"
+      aria-busy={!failure}
+      aria-selected="false"
+      style={rowStyle(row)}
+    >
+      {failure ?? 'Loading …'}
+      {failure && (
+        <button class="quiet" onClick={load}>
+          Try again
+        </button>
+      )}
     </div>
   );
 }
@@ -268,35 +238,35 @@ function MoreRow({ tree, folder, style }: MoreRowProps) {
  */
 const MAX_CHANGES_PER_SECOND = 500;
 
-/** Time until children that could not be loaded are requested again. */
-const RETRY_MS = 5_000;
-
-/** Adds and removes keys as others change them. Returns true when there are too many changes. */
+/** Adds and removes keys as clients change them. Returns true when there are too many changes. */
 function useLiveChanges(tree: KeyTree): boolean {
-  const [isTooBusy, setTooBusy] = useState(false);
-  const rate = useRef({ second: 0, changes: 0 });
-  const follow = async (signal: AbortSignal): Promise<void> => {
-    if (isTooBusy) return;
+  const isTooBusy = useRef(false);
+  useFollowed(async function* (signal) {
+    if (isTooBusy.current) return;
+    if (tree.revision === 0) await tree.loadMore(tree.root);
+    if (tree.revision === 0) throw new Error('the keys could not be loaded');
+    const { prefix } = tree.root;
+    let rate = { second: 0, changes: 0 };
     try {
-      if (tree.revision === 0 && tree.root.failure === null) await tree.loadMore(tree.root);
-      if (tree.revision === 0) return;
-      const range = { ...prefixRange(tree.root.prefix), fromRevision: tree.revision + 1 };
-      for await (const events of watchKeys(range, signal)) {
+      for await (const events of watchKeys(
+        prefix,
+        endOfPrefix(prefix),
+        tree.revision + 1,
+        signal,
+      )) {
         const second = Math.floor(performance.now() / 1000);
-        if (rate.current.second !== second) rate.current = { second, changes: 0 };
-        rate.current.changes += events.length;
-        if (rate.current.changes > MAX_CHANGES_PER_SECOND) {
-          setTooBusy(true);
-          return;
-        }
+        if (rate.second !== second) rate = { second, changes: 0 };
+        rate.changes += events.length;
+        isTooBusy.current = rate.changes > MAX_CHANGES_PER_SECOND;
+        if (isTooBusy.current) return yield; // renders the notice
         tree.apply(events);
       }
     } catch (error) {
       // After other errors the tree still works, and the header shows if the member is not
       // responding.
       if (error instanceof CompactedError) tree.reload();
+      throw error;
     }
-  };
-  useFollowed(follow, [isTooBusy]);
-  return isTooBusy;
+  }, []);
+  return isTooBusy.current;
 }

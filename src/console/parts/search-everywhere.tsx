@@ -1,11 +1,11 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
-import { messageOf } from '../data/api.js';
 import { ALL_FOLLOWING, type Bytes, showKey, showKeyStart } from '../data/bytes.js';
-import { ownStatus } from '../data/cluster.js';
+import { serving } from '../data/cluster.js';
 import { number } from '../data/format.js';
 import { readRange } from '../data/keys.js';
 import { setParameters } from '../router.js';
-import { Failure } from './status.js';
+import { Failure } from './elements.js';
+import { useAction } from './hooks.js';
 
 /** Keys per request: small enough that the page stays responsive while they are decoded. */
 const KEYS_PER_REQUEST = 1_000;
@@ -21,47 +21,49 @@ interface Progress {
   readonly seen: number;
   readonly total: number;
   readonly found: readonly Bytes[];
-  readonly isOver: boolean;
 }
 
 interface SearchEverywhereProps {
   readonly text: Bytes;
   /** No key begins with the text, so it is probably part of one. */
-  readonly isUrgent: boolean;
+  readonly hasNoPrefixMatch: boolean;
 }
 
 /** Searches all keys, or all keys and values, for a text at any position. */
-export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
+export function SearchEverywhere({ text, hasNoPrefixMatch }: SearchEverywhereProps) {
   const [progress, setProgress] = useState<Progress | null>(null);
-  const [failure, setFailure] = useState<string | null>(null);
+  const { run, isBusy, failure } = useAction();
   const stop = useRef<AbortController | null>(null);
   const cancel = (): void => stop.current?.abort();
   useEffect(() => cancel, []);
 
-  const search = async (withValues: boolean): Promise<void> => {
-    cancel();
-    const { signal } = (stop.current = new AbortController());
-    setFailure(null);
-    try {
-      for await (const step of findAll(text, withValues, signal)) setProgress(step);
-    } catch (error) {
-      if (signal.aborted) setProgress((last) => last && { ...last, isOver: true });
-      else setFailure(messageOf(error));
-    }
-  };
+  const search = (withValues: boolean): void =>
+    run(async () => {
+      const { signal } = (stop.current = new AbortController());
+      try {
+        for await (const step of findAll(text, withValues, signal)) setProgress(step);
+      } catch (error) {
+        if (!signal.aborted) throw error;
+      }
+    });
 
-  const startsItself = isUrgent && (ownStatus.value?.keys ?? Infinity) <= MAX_UNASKED;
+  const status = serving.value?.status;
+  const startsItself = hasNoPrefixMatch && status && Number(status.keys ?? 0) <= MAX_UNASKED;
   useEffect(() => {
-    if (startsItself) void search(false);
+    if (startsItself && !isBusy) search(false);
   }, [startsItself]);
 
   return (
     <div class="everywhere">
       <div class="toolbar">
         <span class="muted">Find this text anywhere in</span>
-        <button onClick={() => void search(false)}>all keys</button>
-        <button onClick={() => void search(true)}>all values</button>
-        {progress && !progress.isOver && (
+        <button disabled={isBusy} onClick={() => search(false)}>
+          all keys
+        </button>
+        <button disabled={isBusy} onClick={() => search(true)}>
+          all values
+        </button>
+        {isBusy && (
           <button class="quiet" onClick={cancel}>
             Cancel
           </button>
@@ -76,8 +78,8 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
           />
           <p class="muted" aria-live="polite">
             {number(progress.found.length)}
-            {progress.found.length === MAX_RESULTS ? ' or more' : ''} found in{' '}
-            {number(progress.seen)} of {number(progress.total)} keys
+            {progress.found.length === MAX_RESULTS && ' or more'} found in {number(progress.seen)}{' '}
+            of {number(progress.total)} keys
           </p>
           <ul class="results">
             {progress.found.map((key) => (
@@ -90,7 +92,7 @@ export function SearchEverywhere({ text, isUrgent }: SearchEverywhereProps) {
           </ul>
         </>
       )}
-      <Failure text={failure} />
+      <Failure failure={failure} />
     </div>
   );
 }
@@ -105,7 +107,7 @@ async function* findAll(
   let seen = 0;
   let total = 0;
   for (let from: Bytes | null = '\0'; from !== null;) {
-    const page = await readRange(from, ALL_FOLLOWING, { limit, keysOnly: !withValues, signal });
+    const page = await readRange(from, ALL_FOLLOWING, { limit, keys_only: !withValues }, signal);
     total = Math.max(total, page.count + seen);
     seen += page.entries.length;
     for (const { key, value } of page.entries) {
@@ -115,6 +117,6 @@ async function* findAll(
     }
     const last = page.entries.at(-1);
     from = page.hasMore && last && found.length < MAX_RESULTS ? `${last.key}\0` : null;
-    yield { seen, total, found: [...found], isOver: from === null };
+    yield { seen, total, found };
   }
 }
