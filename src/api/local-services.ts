@@ -43,16 +43,16 @@ export class LocalServices {
   unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
     const refusal = this.limit.refusalOf(request);
     if (refusal) reply(refusal);
-    else handlerOf(this.#unary, path)(request, call, reply);
+    else findHandler(this.#unary, path)(request, call, reply);
   }
 
   /** @throws StatusError if the method does not exist, or the error of the handler */
   stream(path: string, stream: ServerStream, call: LocalCall): StreamListener {
-    return handlerOf(this.#streams, path)(stream, call);
+    return findHandler(this.#streams, path)(stream, call);
   }
 }
 
-function handlerOf<Handler>(handlers: ReadonlyMap<string, Handler>, path: string): Handler {
+function findHandler<Handler>(handlers: ReadonlyMap<string, Handler>, path: string): Handler {
   const handler = handlers.get(path);
   if (handler) return handler;
   throw new StatusError({ code: Status.UNIMPLEMENTED, message: `unknown method ${path}` });

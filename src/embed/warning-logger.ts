@@ -9,7 +9,7 @@ const ROUTINE = new Set([
   'apply request took too long',
   'authentication failed',
   'closed a connection',
-  'deleting log entries that conflict with those of the leader',
+  'deleting log entries that conflict with the log of the leader',
   'failed to connect to peer',
   'failed to transfer the leadership',
   'leadership was not transferred',
@@ -18,7 +18,7 @@ const ROUTINE = new Set([
   'rejected a token',
   'rejected connection',
   'request took too long',
-  'this process did not run: suspended, or the machine is overloaded',
+  'this process was suspended, or the machine is overloaded',
 ]);
 
 /** For applications without a logger: errors and important warnings become process warnings. */

@@ -1,5 +1,5 @@
+import { crc32 } from 'node:zlib';
 import type { Slice } from '../admission/turn-scheduler.js';
-import { crc32 } from '../lib/crc32.js';
 import { compacted, futureRevision } from './errors.js';
 import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';

@@ -121,19 +121,13 @@ export class BootClock extends SystemClock {
 /** Runs `task` every `intervalMs` until the returned function is called. `task` must not throw. */
 export function every(clock: Clock, intervalMs: number, task: () => void): () => void {
   const over = new AbortController();
-  void repeat(clock, intervalMs, task, over.signal);
+  const repeat = async (): Promise<void> => {
+    for (;;) {
+      await clock.sleep(intervalMs, over.signal);
+      if (over.signal.aborted) return;
+      task();
+    }
+  };
+  void repeat();
   return () => over.abort();
-}
-
-async function repeat(
-  clock: Clock,
-  intervalMs: number,
-  task: () => void,
-  over: AbortSignal,
-): Promise<void> {
-  for (;;) {
-    await clock.sleep(intervalMs, over);
-    if (over.aborted) return;
-    task();
-  }
 }

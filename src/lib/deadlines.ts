@@ -19,16 +19,13 @@ export interface Bounded {
 
 /** Watches any number of deadlines with one timer, because a timer per call would be slow. */
 export class Deadlines<T extends Bounded = Bounded> {
-  readonly #clock: Clock;
   readonly #pending = new SeededMap<number, T>();
   #lastId = 0;
   #wakeAt = Infinity;
   #sleeping: AbortController | null = null;
   #isIdleCheckDue = false;
 
-  constructor(clock: Clock) {
-    this.#clock = clock;
-  }
+  constructor(private readonly clock: Clock) {}
 
   get pending(): readonly T[] {
     return [...this.#pending.values()];
@@ -46,7 +43,7 @@ export class Deadlines<T extends Bounded = Bounded> {
   delete(id: number): void {
     if (!this.#pending.delete(id) || this.#pending.size > 0 || this.#isIdleCheckDue) return;
     this.#isIdleCheckDue = true;
-    this.#clock.defer(() => this.#restWhenIdle());
+    this.clock.defer(() => this.#stopTimerIfIdle());
   }
 
   #endSleep(): void {
@@ -60,7 +57,7 @@ export class Deadlines<T extends Bounded = Bounded> {
    * Stops the timer when nothing is pending, because it would keep an otherwise finished program
    * alive. This runs in the next turn, so that consecutive calls share one timer.
    */
-  #restWhenIdle(): void {
+  #stopTimerIfIdle(): void {
     this.#isIdleCheckDue = false;
     if (this.#pending.size > 0) return;
     this.#endSleep();
@@ -72,17 +69,14 @@ export class Deadlines<T extends Bounded = Bounded> {
     const sleeping = new AbortController();
     this.#sleeping = sleeping;
     this.#wakeAt = wakeAt;
-    await this.#clock.sleep(
-      Math.min(wakeAt - this.#clock.now(), LONGEST_SLEEP_MS),
-      sleeping.signal,
-    );
+    await this.clock.sleep(Math.min(wakeAt - this.clock.now(), LONGEST_SLEEP_MS), sleeping.signal);
     if (this.#sleeping === sleeping) this.#wake();
   }
 
   #wake(): void {
     this.#sleeping = null;
     this.#wakeAt = Infinity;
-    const now = this.#clock.now();
+    const now = this.clock.now();
     for (const [id, one] of [...this.#pending]) {
       if (one.deadline > now || !this.#pending.delete(id)) continue;
       one.onDeadline();

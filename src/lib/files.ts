@@ -32,7 +32,7 @@ export function modeOfOthers({ mode }: { readonly mode: number }): number {
 }
 
 const RENAME_ATTEMPTS = 100;
-const RENAME_PAUSE_MS = 20;
+const RENAME_RETRY_MS = 20;
 
 /**
  * Renames a file, with retries on Windows. Windows refuses a rename while the file is open, and
@@ -47,7 +47,7 @@ export async function renameFile(from: string, to: string): Promise<void> {
       const mayBeOpen = IS_WINDOWS && ['EPERM', 'EACCES', 'EBUSY'].includes(code);
       if (!mayBeOpen || attempt === RENAME_ATTEMPTS) throw thrown;
     }
-    await sleep(RENAME_PAUSE_MS);
+    await sleep(RENAME_RETRY_MS);
   }
 }
 
@@ -119,7 +119,7 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
       return 'does not exist';
     case 'EACCES':
     case 'EPERM':
-      return 'may not be used by this user; change its owner or mode';
+      return 'is not accessible to this user; change its owner or mode';
     case 'EISDIR':
       return 'is a directory; name a file';
     default:

@@ -81,5 +81,5 @@ async function beginThrough(proxy: URL, url: URL, options: Omit<HttpRequest, 'bo
   const [{ statusCode }, socket] = (await once(tunnel, 'connect')) as [IncomingMessage, Duplex];
   if (statusCode === 200) return begin(url, { ...options, socket, agent: false });
   socket.destroy();
-  throw new Error(`the proxy has refused the connection with ${statusCode}`);
+  throw new Error(`the proxy refused the connection with status ${statusCode}`);
 }

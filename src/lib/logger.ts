@@ -89,6 +89,8 @@ export const QUIET_MS = 10_000;
  */
 const MAX_KINDS = 100;
 
+type Fields = object | (() => object);
+
 interface LoggedKind {
   readonly since: number;
   suppressed: number;
@@ -115,20 +117,15 @@ export class LimitedLog {
    * @param fields the fields, or a function if they are expensive to compute. The function is
    *   called only when a line is written
    */
-  warn(kind: string, fields: object | (() => object), message: string): void {
+  warn(kind: string, fields: Fields, message: string): void {
     this.#write('warn', kind, fields, message);
   }
 
-  error(kind: string, fields: object | (() => object), message: string): void {
+  error(kind: string, fields: Fields, message: string): void {
     this.#write('error', kind, fields, message);
   }
 
-  #write(
-    level: 'warn' | 'error',
-    kind: string,
-    fields: object | (() => object),
-    message: string,
-  ): void {
+  #write(level: 'warn' | 'error', kind: string, fields: Fields, message: string): void {
     const now = this.now();
     const isQuiet = (logged: LoggedKind | null | undefined): boolean =>
       !!logged && now - logged.since < this.quietMs;

@@ -186,7 +186,7 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
   if (mayKnowMore && !failures.has('ETIMEOUT')) return askSystem(name);
   const failure = [...failures].find((code) => !DENIALS.includes(code)) as string | undefined;
   const code = failure === undefined ? 'ENOTFOUND' : 'EAI_AGAIN';
-  const reason = failure === undefined ? 'no such host' : `DNS has failed with ${failure}`;
+  const reason = failure === undefined ? 'no such host' : `the DNS query failed with ${failure}`;
   throw dnsError(`cannot resolve ${name}: ${reason}`, code);
 }
 

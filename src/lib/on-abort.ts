@@ -2,7 +2,7 @@
  * One event listener per signal for any number of callbacks: Node warns about more than ten, and an
  * application may use one signal for everything.
  */
-const waiting = new WeakMap<AbortSignal, Waiting>();
+const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
 /**
  * Calls `listener` when `signal` is aborted, at once if it already is. Returns a function that
@@ -13,12 +13,22 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
     listener();
     return () => undefined;
   }
-  let those = waiting.get(signal);
-  if (those === undefined) {
-    those = new Waiting(signal);
-    waiting.set(signal, those);
-  }
-  return those.add(listener);
+  const listeners = waiting.get(signal) ?? new Set();
+  waiting.set(signal, listeners);
+  if (listeners.size === 0) signal.addEventListener('abort', callListeners, { once: true });
+  // The wrapper lets a caller add the same function twice.
+  const own = () => listener();
+  listeners.add(own);
+  return () => {
+    // AbortSignal.any() signals stay in memory as long as they have a listener.
+    if (listeners.delete(own) && listeners.size === 0) {
+      signal.removeEventListener('abort', callListeners);
+    }
+  };
+}
+
+function callListeners(this: AbortSignal): void {
+  for (const listener of [...waiting.get(this)!]) listener();
 }
 
 /** Like `onAbort`, for each of the signals that are given. */
@@ -30,30 +40,4 @@ export function onAnyAbort(
   return () => {
     for (const removeListener of removeListeners) removeListener?.();
   };
-}
-
-class Waiting {
-  readonly #signal: AbortSignal;
-  readonly #listeners = new Set<() => void>();
-  readonly #tellAll = () => {
-    for (const listener of [...this.#listeners]) listener();
-  };
-
-  constructor(signal: AbortSignal) {
-    this.#signal = signal;
-  }
-
-  add(listener: () => void): () => void {
-    if (this.#listeners.size === 0) {
-      this.#signal.addEventListener('abort', this.#tellAll, { once: true });
-    }
-    const own = () => listener();
-    this.#listeners.add(own);
-    return () => {
-      // AbortSignal.any() signals stay in memory as long as they have a listener.
-      if (this.#listeners.delete(own) && this.#listeners.size === 0) {
-        this.#signal.removeEventListener('abort', this.#tellAll);
-      }
-    };
-  }
 }

@@ -88,13 +88,13 @@ function problemWithOptions(
 }
 
 /**
- * Returns a function that checks the options of `owner`, and throws the error that `errorOf`
+ * Returns a function that checks the options of `owner`, and throws the error that `createError`
  * creates.
  */
-export function optionsCheck(errorOf: (problem: string) => Error) {
+export function optionsCheck(createError: (problem: string) => Error) {
   return (owner: string, options: unknown, rules: Readonly<Record<string, Rule>>): void => {
     const problem = problemWithOptions(owner, options, rules);
-    if (problem !== null) throw errorOf(problem);
+    if (problem !== null) throw createError(problem);
   };
 }
 

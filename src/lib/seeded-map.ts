@@ -13,7 +13,7 @@ function mix(bits: number): number {
   return mixed ^ (mixed >>> 16);
 }
 
-function hashOf(key: number | bigint): number {
+function hashKey(key: number | bigint): number {
   const low = typeof key === 'number' ? key | 0 : Number(BigInt.asIntN(32, key));
   const high = typeof key === 'number' ? (key / 2 ** 32) | 0 : Number(key >> 32n);
   return mix(mix(low) ^ high);
@@ -61,11 +61,11 @@ export class SeededMap<K extends number | bigint, V extends NonNullable<unknown>
   }
 
   get(key: K): V | undefined {
-    return this.#find(key, hashOf(key))?.value;
+    return this.#find(key, hashKey(key))?.value;
   }
 
   set(key: K, value: V): void {
-    const hash = hashOf(key);
+    const hash = hashKey(key);
     const known = this.#find(key, hash);
     if (known) {
       known.value = value;
@@ -113,24 +113,24 @@ export class SeededMap<K extends number | bigint, V extends NonNullable<unknown>
     return entry ? entry.newer : this.#oldest;
   }
 
-  #bucketOf(hash: number): number {
+  #bucketIndex(hash: number): number {
     return hash & (this.#buckets.length - 1);
   }
 
   #find(key: K, hash: number): Entry<K, V> | undefined {
-    let entry = this.#buckets[this.#bucketOf(hash)];
+    let entry = this.#buckets[this.#bucketIndex(hash)];
     while (entry && entry.key !== key) entry = entry.nextInBucket;
     return entry;
   }
 
   #addToBucket(entry: Entry<K, V>): void {
-    const bucket = this.#bucketOf(entry.hash);
+    const bucket = this.#bucketIndex(entry.hash);
     entry.nextInBucket = this.#buckets[bucket];
     this.#buckets[bucket] = entry;
   }
 
   #takeFromBucket(key: K): Entry<K, V> | undefined {
-    const bucket = this.#bucketOf(hashOf(key));
+    const bucket = this.#bucketIndex(hashKey(key));
     let before: Entry<K, V> | undefined;
     let entry = this.#buckets[bucket];
     for (; entry && entry.key !== key; entry = entry.nextInBucket) before = entry;
@@ -161,7 +161,7 @@ export const MAX_HASHED_LENGTH = 16_383;
 /**
  * Replaces a long string with its digest. The digest is a bigint, so it cannot equal a short key.
  */
-function placeOf(key: string): string | bigint {
+function toMapKey(key: string): string | bigint {
   if (key.length <= MAX_HASHED_LENGTH) return key;
   return BigInt(`0x${createHash('sha256').update(SEED).update(key).digest('hex')}`);
 }
@@ -177,17 +177,17 @@ export class StringMap<V> {
 
   get(key: string): V | undefined {
     if (key.length > MAX_HASHED_LENGTH && this.#longKeys.size === 0) return undefined;
-    return this.#values.get(placeOf(key));
+    return this.#values.get(toMapKey(key));
   }
 
   set(key: string, value: V): void {
-    const place = placeOf(key);
+    const place = toMapKey(key);
     if (typeof place === 'bigint') this.#longKeys.set(place, key);
     this.#values.set(place, value);
   }
 
   delete(key: string): void {
-    const place = placeOf(key);
+    const place = toMapKey(key);
     if (typeof place === 'bigint') this.#longKeys.delete(place);
     this.#values.delete(place);
   }
@@ -228,18 +228,18 @@ export class StringSet {
   }
 
   has(key: string): boolean {
-    return this.#keys instanceof Map ? this.#keys.has(placeOf(key)) : this.#keys === key;
+    return this.#keys instanceof Map ? this.#keys.has(toMapKey(key)) : this.#keys === key;
   }
 
   add(key: string): void {
     this.#keys ??= key;
     if (this.#keys === key) return;
-    if (typeof this.#keys === 'string') this.#keys = new Map([[placeOf(this.#keys), this.#keys]]);
-    this.#keys.set(placeOf(key), key);
+    if (typeof this.#keys === 'string') this.#keys = new Map([[toMapKey(this.#keys), this.#keys]]);
+    this.#keys.set(toMapKey(key), key);
   }
 
   delete(key: string): void {
-    if (this.#keys instanceof Map) this.#keys.delete(placeOf(key));
+    if (this.#keys instanceof Map) this.#keys.delete(toMapKey(key));
     else if (this.#keys === key) this.#keys = null;
   }
 

@@ -1,5 +1,5 @@
+import { crc32 } from 'node:zlib';
 import { BufferPool } from '../lib/buffer-pool.js';
-import { crc32 } from '../lib/crc32.js';
 import { CorruptRecordError } from './errors.js';
 import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messages.js';
 
@@ -147,7 +147,7 @@ export function decodeRecords(bytes: Buffer): LogEntry[] {
   const entries: LogEntry[] = [];
   for (let offset = 0; offset < bytes.length;) {
     const record = recordAt(bytes, offset);
-    const entry = entryOf(record, offset);
+    const entry = decodeEntry(record, offset);
     const { index } = entry;
     const previous = entries.at(-1);
     if (previous && index !== previous.index + 1) {
@@ -161,7 +161,7 @@ export function decodeRecords(bytes: Buffer): LogEntry[] {
   return entries;
 }
 
-function entryOf(record: Buffer, offset: number): LogEntry {
+function decodeEntry(record: Buffer, offset: number): LogEntry {
   const kind = record[KIND_OFFSET];
   const term = readUInt53BE(record, 16);
   if (kind !== CHANGE && kind !== JOINT_CHANGE) {

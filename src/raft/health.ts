@@ -14,7 +14,7 @@ const BEHIND_AFTER = 2;
 const UNREACHED_AFTER = 5;
 
 /** What a leader knows about a member of its cluster. */
-export interface Health {
+export interface FollowerHealth {
   /** Whether the member stores the entries that it is sent in time. */
   readonly isHealthy: boolean;
   /**
@@ -33,7 +33,7 @@ export interface Health {
   readonly storedIndex: LogIndex;
 }
 
-const UNKNOWN: Health = {
+const UNKNOWN: FollowerHealth = {
   isHealthy: false,
   stalledMs: 0,
   silentMs: 0,
@@ -49,7 +49,7 @@ const UNKNOWN: Health = {
  * nothing is written, such a member looks healthy. To be sure, call `appendEmptyEntry`, and wait
  * until `storedIndex` has reached that entry.
  */
-export function healthOf(raft: Raft, id: MemberId): Health {
+export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
   if (raft.role !== 'leader') return UNKNOWN;
   const { electionTimeoutMs } = raft.options;
   const maxStalledMs = STALLED_AFTER * electionTimeoutMs;
@@ -83,7 +83,7 @@ export function healthOf(raft: Raft, id: MemberId): Health {
  * If all members are slow, another leader would be no better.
  */
 export function lagsBehindMajority(raft: Raft): boolean {
-  if (healthOf(raft, raft.id).isHealthy) return false;
+  if (judgeHealth(raft, raft.id).isHealthy) return false;
   // The time of such an old commit may not be recorded any more.
   if (raft.commitIndex - raft.disk.savedIndex >= RECORDED_STEPS) return true;
   const committedAt = raft.entryTimes.committed.timeOf(raft.disk.savedIndex + 1);
@@ -105,7 +105,7 @@ export function reachesQuorum({ configuration, progress, options }: Raft): boole
 
 /** @returns the index of the entry, or null if this member is not accepting proposals */
 export function appendEmptyEntry(raft: Raft): LogIndex | null {
-  if (raft.stopped || raft.role !== 'leader' || raft.transfer.underWay) return null;
+  if (raft.stopped || raft.role !== 'leader' || raft.transfer.active) return null;
   raft.scheduleTurn();
   return raft.appendToLog(Buffer.alloc(0)).index;
 }

@@ -13,13 +13,10 @@ export interface IncomingInstall {
 }
 
 /** A snapshot that a follower is receiving in chunks (InstallSnapshot, §7). */
-export class IncomingTransfer {
-  expectedOffset = 0;
-
-  constructor(
-    readonly transferId: number,
-    readonly term: number,
-    readonly marker: SnapshotMarker,
-    readonly incoming: IncomingSnapshot,
-  ) {}
+export interface IncomingTransfer {
+  readonly transferId: number;
+  readonly term: number;
+  readonly marker: SnapshotMarker;
+  readonly incoming: IncomingSnapshot;
+  expectedOffset: number;
 }

@@ -228,36 +228,36 @@ interface Round {
 export class ReadRounds {
   /** The latest round since this member became leader. */
   current = 0;
-  readonly #underWay: Round[] = [];
+  readonly #inFlight: Round[] = [];
 
-  get areUnderWay(): boolean {
-    return this.#underWay.length > 0;
+  get areInFlight(): boolean {
+    return this.#inFlight.length > 0;
   }
 
   get hasRoom(): boolean {
-    return this.#underWay.length < MAX_READ_ROUNDS;
+    return this.#inFlight.length < MAX_READ_ROUNDS;
   }
 
   /** Begins a round. The caller sends its number to every peer. */
   begin(readIndex: LogIndex, done: ReadIndexDone): void {
-    this.#underWay.push({ number: ++this.current, readIndex, done });
+    this.#inFlight.push({ number: ++this.current, readIndex, done });
   }
 
   /** Called when a majority has replied to messages of round `confirmed` or later. */
   confirm(confirmed: number): void {
-    while (this.#underWay[0] && this.#underWay[0].number <= confirmed) {
-      const round = this.#underWay.shift();
+    while (this.#inFlight[0] && this.#inFlight[0].number <= confirmed) {
+      const round = this.#inFlight.shift();
       round?.done(round.readIndex);
     }
   }
 
   failAll(): void {
     this.current = 0;
-    for (const { done } of this.#underWay.splice(0)) done(null);
+    for (const { done } of this.#inFlight.splice(0)) done(null);
   }
 }
 
-interface UnderWay {
+interface ActiveTransfer {
   readonly target: MemberId;
   /** When (clock, ms) the transfer is aborted. */
   readonly deadline: number;
@@ -267,14 +267,14 @@ interface UnderWay {
 
 /** The leadership transfer in progress, if any (thesis 3.10). */
 export class LeadershipTransfer {
-  underWay: UnderWay | null = null;
+  active: ActiveTransfer | null = null;
 
   begin(target: MemberId, deadline: number, settle: (error: Error | null) => void): void {
-    if (this.underWay) {
-      settle(new TransferError('another leadership transfer is under way'));
+    if (this.active) {
+      settle(new TransferError('another leadership transfer is in progress'));
       return;
     }
-    this.underWay = { target, deadline, isTimeoutNowSent: false, settle };
+    this.active = { target, deadline, isTimeoutNowSent: false, settle };
   }
 
   /**
@@ -282,16 +282,16 @@ export class LeadershipTransfer {
    * new leader is not the target.
    */
   end(): void {
-    const ended = this.underWay;
-    this.underWay = null;
+    const ended = this.active;
+    this.active = null;
     ended?.settle(null);
   }
 
   /** Aborts the transfer after its deadline. The leader then accepts proposals again. */
   expire(now: number): void {
-    const late = this.underWay;
+    const late = this.active;
     if (!late || late.deadline > now) return;
-    this.underWay = null;
+    this.active = null;
     late.settle(new TransferError(`member ${formatId(late.target)} did not take over in time`));
   }
 }

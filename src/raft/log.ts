@@ -106,7 +106,7 @@ export class RaftLog {
     const entry = this.#entries[index - this.firstIndex];
     if (!entry) {
       throw new InvariantError(
-        `log holds ${this.firstIndex} to ${this.lastIndex}, entry ${index} was asked for`,
+        `entry ${index} is not in the log, which holds ${this.firstIndex} to ${this.lastIndex}`,
       );
     }
     return entry;

@@ -40,7 +40,7 @@ export async function runElection(raft: Raft): Promise<void> {
     } else {
       raft.ports.logger.warn(
         { ms: Math.round(asleepMs) },
-        'this process did not run: suspended, or the machine is overloaded',
+        'this process was suspended, or the machine is overloaded',
       );
     }
   }
@@ -111,12 +111,15 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   if (!raft.waiting.isEmpty) raft.scheduleTurn();
   if (raft.role !== 'leader') return;
   if (!wasSuspended && !raft.hasFreshQuorum()) {
-    raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, no quorum answers');
+    raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, a quorum does not respond');
     raft.becomeFollower(raft.currentTerm, null);
     return;
   }
   if (!reachesQuorum(raft)) {
-    raft.ports.logger.warn({ term: raft.currentTerm }, 'stepping down, entries reach no quorum');
+    raft.ports.logger.warn(
+      { term: raft.currentTerm },
+      'stepping down, entries do not reach a quorum',
+    );
     raft.becomeFollower(raft.currentTerm, null);
     return;
   }
@@ -127,7 +130,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   if (!wasSuspended && lagsBehindMajority(raft)) {
     transferToBestPeer(raft, 'its disk does not respond');
   }
-  if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data are damaged');
+  if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data is damaged');
   const { heartbeatIntervalMs, pollIntervalMs } = raft.options;
   for (const [peer, progress] of raft.progress) {
     const silentMs = now - progress.heartbeatAt;
@@ -208,7 +211,7 @@ async function installPending(raft: Raft): Promise<void> {
 export function endTurn(raft: Raft): void {
   if (raft.role === 'leader') {
     endLeaderTurn(raft);
-  } else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.waiting.pausedUntil) {
+  } else if (raft.leaderId !== null && raft.ports.clock.now() >= raft.waiting.backoffUntil) {
     forwardWaiting(raft, raft.leaderId);
     requestReadIndex(raft, raft.leaderId);
   }

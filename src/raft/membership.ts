@@ -20,20 +20,20 @@ import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
  */
 
 /** Why a change was not appended. */
-export type ChangeRefusal = 'notLeader' | 'nothingCommittedInTerm' | 'changeUnderWay';
+export type ChangeRefusal = 'notLeader' | 'nothingCommittedInTerm' | 'changeInProgress';
 
 /** Returns why a change cannot be appended now, or null if it can. */
 export function changeRefusal(raft: Raft): ChangeRefusal | null {
-  return entryRefusal(raft) ?? (raft.configuration.outgoingVoters ? 'changeUnderWay' : null);
+  return entryRefusal(raft) ?? (raft.configuration.outgoingVoters ? 'changeInProgress' : null);
 }
 
 /** Checks rules 1 and 2 above. */
 function entryRefusal(raft: Raft): ChangeRefusal | null {
-  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.underWay) {
+  if (raft.stopped || raft.role !== 'leader' || !raft.isVoter || raft.transfer.active) {
     return 'notLeader';
   }
   if (!raft.hasCommittedInTerm()) return 'nothingCommittedInTerm';
-  return raft.log.configurationIndex > raft.commitIndex ? 'changeUnderWay' : null;
+  return raft.log.configurationIndex > raft.commitIndex ? 'changeInProgress' : null;
 }
 
 /** Appends a membership change. @param payload the command for the state machine */

@@ -3,7 +3,7 @@ import { MalformedMessageError } from '../rpc/wire.js';
 import { mayFollow } from './configuration.js';
 import type { RaftLog } from './log.js';
 import type { AppendEntriesArgs, Configuration, LogEntry, MemberId, Term } from './messages.js';
-import type { StateMachine } from './ports.js';
+import type { Raft } from './raft.js';
 
 /*
  * Raft trusts all members of the cluster. However, a message that no correct member would send
@@ -13,19 +13,8 @@ import type { StateMachine } from './ports.js';
  * src/transport/messages.ts.
  */
 
-interface Receiver {
-  readonly currentTerm: Term;
-  readonly leaderId: MemberId | null;
-  readonly log: RaftLog;
-  readonly ports: { readonly stateMachine: Pick<StateMachine, 'checkEntry'> };
-}
-
 /** Checks the sender of AppendEntries and InstallSnapshot: a term has at most one leader (§5.2). */
-export function checkLeader(
-  { currentTerm, leaderId }: Receiver,
-  term: Term,
-  sender: MemberId,
-): void {
+export function checkLeader({ currentTerm, leaderId }: Raft, term: Term, sender: MemberId): void {
   if (term !== currentTerm || leaderId === null || leaderId === sender) return;
   throw new MalformedMessageError(
     `member ${formatId(sender)} claims to lead term ${term}, ` +
@@ -34,8 +23,8 @@ export function checkLeader(
 }
 
 /** Checks the entries that the log lacks. Call this only if the log matches at prevLogIndex. */
-export function checkNewEntries(receiver: Receiver, args: AppendEntriesArgs): void {
-  const { log, ports } = receiver;
+export function checkNewEntries(raft: Raft, args: AppendEntriesArgs): void {
+  const { log, ports } = raft;
   let before: Configuration | null = null;
   for (const entry of args.entries) {
     const { index, configuration } = entry;

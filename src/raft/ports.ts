@@ -125,17 +125,7 @@ export interface StateMachine {
  * never reject. Messages may arrive late or out of order, but a request arrives at most once.
  * Forwarded proposals rely on that.
  */
-export interface Transport {
-  requestVote(peer: MemberId, args: RequestVoteArgs): Promise<RequestVoteReply | null>;
-  appendEntries(peer: MemberId, args: AppendEntriesArgs): Promise<AppendEntriesReply | null>;
-  installSnapshot(peer: MemberId, args: InstallSnapshotArgs): Promise<InstallSnapshotReply | null>;
-  timeoutNow(peer: MemberId, args: TimeoutNowArgs): Promise<TimeoutNowReply | null>;
-  forwardProposals(
-    peer: MemberId,
-    args: ForwardProposalsArgs,
-  ): Promise<ForwardProposalsReply | null>;
-  readIndex(peer: MemberId, args: ReadIndexArgs): Promise<ReadIndexReply | null>;
-  forwardRequest(peer: MemberId, args: ForwardedRequest): Promise<ForwardedResponse | null>;
+export interface Transport extends PeerSender {
   /**
    * Whether the process of `peer` has exited, which means that its machine responds but nothing
    * listens at its peer URLs.
@@ -156,6 +146,14 @@ export interface PeerHandler {
   readIndex(args: ReadIndexArgs): Promise<ReadIndexReply | null>;
   forwardRequest(args: ForwardedRequest): Promise<ForwardedResponse | null>;
 }
+
+/** The methods of PeerHandler, each with the receiving peer as its first parameter. */
+type PeerSender = {
+  [Rpc in keyof PeerHandler]: (
+    peer: MemberId,
+    args: Parameters<PeerHandler[Rpc]>[0],
+  ) => ReturnType<PeerHandler[Rpc]>;
+};
 
 /** Everything that consensus uses from outside. */
 export interface RaftPorts {

@@ -4,8 +4,8 @@ import type { Raft } from './raft.js';
 /** Why this member cannot append proposals now, or null. */
 export function proposalRefusal(raft: Raft): Error | null {
   // A leader without a vote is about to step down, and its successor might lack further entries.
-  if (raft.role !== 'leader' || raft.transfer.underWay || !raft.isVoter) {
-    return new NotLeaderError('this member does not take proposals now');
+  if (raft.role !== 'leader' || raft.transfer.active || !raft.isVoter) {
+    return new NotLeaderError('this member does not accept proposals now');
   }
   const { maxLogBytes, maxUncommittedBytes } = raft.options;
   const unappliedBytes = raft.log.bytesBetween(raft.lastApplied, raft.log.lastIndex);

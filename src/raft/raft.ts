@@ -99,7 +99,7 @@ export class Raft {
    */
   isReceivingSnapshot = false;
   /** Settles when the latest chunk was written or discarded. */
-  chunkUnderWay: Promise<void> = Promise.resolve();
+  chunkWrite: Promise<void> = Promise.resolve();
 
   /** The latest leader that this member has rejected because their logs have diverged. */
   divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
@@ -326,12 +326,7 @@ export class Raft {
    * elected another leader.
    */
   hasFreshQuorum(): boolean {
-    if (commitsAlone(this)) return true;
-    const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
-    return hasQuorum(
-      this.configuration,
-      (voter) => voter === this.id || (this.progress.get(voter)?.lastAckAt ?? -Infinity) >= oldest,
-    );
+    return commitsAlone(this) || this.#hasRecentQuorum('lastAckAt');
   }
 
   /**
@@ -341,10 +336,15 @@ export class Raft {
    */
   knowsRecentCommits(): boolean {
     if (this.role !== 'leader' || !this.hasCommittedInTerm()) return false;
+    return this.#hasRecentQuorum('acceptedAt');
+  }
+
+  /** Whether this time is within the last election timeout for a majority. */
+  #hasRecentQuorum(time: 'lastAckAt' | 'acceptedAt'): boolean {
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
       this.configuration,
-      (voter) => voter === this.id || (this.progress.get(voter)?.acceptedAt ?? -Infinity) >= oldest,
+      (voter) => voter === this.id || (this.progress.get(voter)?.[time] ?? -Infinity) >= oldest,
     );
   }
 
@@ -414,7 +414,7 @@ export class Raft {
     if (this.role !== 'leader') return;
     const index = commitsAlone(this)
       ? Math.min(this.disk.savedIndex, this.log.configurationIndex)
-      : quorumReached(this.configuration, (voter) => this.#matchIndexOf(voter));
+      : quorumReached(this.configuration, (voter) => this.#storedIndex(voter));
     if (index > this.commitIndex && this.log.termAt(index) === this.currentTerm) {
       this.raiseCommitIndex(index);
       // Reads may be waiting for the first commit of the term, and peers may be waiting for this
@@ -444,7 +444,7 @@ export class Raft {
     return this.log.termAt(this.commitIndex) === this.currentTerm;
   }
 
-  #matchIndexOf(voter: MemberId): LogIndex {
+  #storedIndex(voter: MemberId): LogIndex {
     return voter === this.id ? this.disk.savedIndex : (this.progress.get(voter)?.matchIndex ?? 0);
   }
 
@@ -460,7 +460,7 @@ export class Raft {
     );
     this.ports.logger.warn(
       { fromIndex: index, lastIndex: this.log.lastIndex },
-      'deleting log entries that conflict with those of the leader',
+      'deleting log entries that conflict with the log of the leader',
     );
     this.log.truncateFrom(index);
     this.disk.onTruncated(index);
@@ -598,7 +598,7 @@ export class Raft {
   #announceLeadership(): void {
     this.counts.onLeader(this.leaderId, this.currentTerm, this.ports.clock.now());
     this.leadershipChanged.notifyAll();
-    this.waiting.pausedUntil = -Infinity;
+    this.waiting.backoffUntil = -Infinity;
     this.scheduleTurn();
   }
 }

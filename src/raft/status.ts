@@ -1,6 +1,6 @@
 import type { RaftCounts } from './counts.js';
 import type { EntryTimesView } from './entry-times.js';
-import { type Health, healthOf } from './health.js';
+import { type FollowerHealth, judgeHealth } from './health.js';
 import type { Progress } from './leader-state.js';
 import type { RaftLog } from './log.js';
 import { changeRefusal } from './membership.js';
@@ -111,8 +111,8 @@ export class RaftStatus {
    * Whether a member stores entries in time. Unless this member is the leader, it reports every
    * member as unhealthy.
    */
-  healthOf(id: MemberId): Health {
-    return healthOf(this.#raft, id);
+  healthOf(id: MemberId): FollowerHealth {
+    return judgeHealth(this.#raft, id);
   }
 
   /** Whether `RaftNode.changeConfiguration` would append a change now. */

@@ -39,7 +39,7 @@ export class WaitingRequests {
   /**
    * When (clock, ms) the next message to the leader may be sent, after the leader has rejected one.
    */
-  pausedUntil = -Infinity;
+  backoffUntil = -Infinity;
 
   get isEmpty(): boolean {
     return this.#proposals.length === 0 && this.#reads.length === 0;

@@ -1,4 +1,4 @@
-import { crc32 } from '../lib/crc32.js';
+import { crc32 } from 'node:zlib';
 import { formatPaddedId } from '../lib/ids.js';
 import type { Disk } from './disk.js';
 import { DamageError } from './errors.js';

@@ -19,7 +19,9 @@ export async function storedIdentity(path: string): Promise<MemberMarker | null>
     if (thrown instanceof RaftkvError) throw thrown;
     if (errorCode(thrown) === 'ENOTDIR') return null;
     const text = `cannot read data directory ${path}: ${asError(thrown).message}`;
-    throw new StorageError(`${text}; check its disk and its owner`, { cause: thrown });
+    throw new StorageError(`${text}; check the disk and the owner of the directory`, {
+      cause: thrown,
+    });
   }
 }
 

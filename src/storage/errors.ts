@@ -11,7 +11,7 @@ export class DamageError extends RaftkvError {
     /** The database or file. */
     readonly path: string,
     found: string,
-    remedy = WAY_OUT,
+    remedy = RUNBOOK,
     options?: ErrorOptions,
   ) {
     super(`${path}: ${found}; ${remedy}`, options);
@@ -19,7 +19,7 @@ export class DamageError extends RaftkvError {
 }
 
 /** The advice in messages about damaged data. */
-const WAY_OUT = 'see docs/how-to/runbooks.md, "A member refuses its data"';
+const RUNBOOK = 'see docs/how-to/runbooks.md, "A member refuses its data"';
 
 /** Another process, or another member of this process, uses the data directory. */
 export class DirectoryLockedError extends RaftkvError {
@@ -28,7 +28,7 @@ export class DirectoryLockedError extends RaftkvError {
   constructor(path: string, holder: string) {
     super(
       `data directory ${path} is in use by ${holder}; ` +
-        'stop that one first or give this member another',
+        'stop it first, or give this member another data directory',
     );
   }
 }
@@ -40,7 +40,7 @@ export class LogElsewhereError extends RaftkvError {
   constructor(dataDir: string, found: string) {
     super(
       `the log of data directory ${dataDir} is missing: ${found}; check --wal-dir. ` +
-        `If the log is lost, ${WAY_OUT}`,
+        `If the log is lost, ${RUNBOOK}`,
     );
   }
 }
@@ -51,7 +51,7 @@ export class IncompleteRestoreError extends RaftkvError {
 
   constructor(dataDir: string) {
     super(
-      `the restore of a backup to ${dataDir} is not complete; if it has ended, ` +
+      `the restore of a backup to ${dataDir} is incomplete; unless it is still running, ` +
         `run \`raftkv snapshot restore\` again`,
     );
   }

@@ -1,5 +1,5 @@
+import { crc32 } from 'node:zlib';
 import type { KvStore, KvWrite, Revision, Table } from '../kv/ports.js';
-import { crc32 } from '../lib/crc32.js';
 import { seal, unseal } from './checksums.js';
 import {
   type BatchOperation,
@@ -56,7 +56,7 @@ export function tableKey(table: Table, key: Buffer): Buffer {
  * What a record adds to the sum of its table. If values never change, the key is
  * enough, and a removal needs no read.
  */
-function summandOf(table: Table, keyChecksum: number, value: Buffer | null): number {
+function computeSummand(table: Table, keyChecksum: number, value: Buffer | null): number {
   const checksum = isAppendOnly(table) || value === null ? keyChecksum : crc32(value, keyChecksum);
   // A CRC is linear, so equal changes of many similar records could cancel each other out.
   // Multiplications prevent that.
@@ -106,7 +106,7 @@ export class KvView extends KvReader<DatabaseView> {
       yield page.map(([key, sealed]) => {
         const keyChecksum = crc32(key);
         const value = this.verified(key, keyChecksum, sealed);
-        rest = (rest - summandOf(table, keyChecksum, value)) | 0;
+        rest = (rest - computeSummand(table, keyChecksum, value)) | 0;
         return [key.subarray(1), value];
       });
     }
@@ -167,7 +167,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
    */
   write(writes: Iterable<KvWrite>): Promise<void> {
     return (this.#lastWrite = this.#lastWrite.then(() =>
-      this.source.write(this.#operationsOf(writes)),
+      this.source.write(this.#toOperations(writes)),
     ));
   }
 
@@ -241,17 +241,17 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     await this.source.close();
   }
 
-  *#operationsOf(writes: Iterable<KvWrite>): Iterable<BatchOperation> {
+  *#toOperations(writes: Iterable<KvWrite>): Iterable<BatchOperation> {
     const sums = withAllSums(this.sums());
     for (const { table, key, value } of writes) {
       const prefixed = tableKey(table, key);
       const keyChecksum = crc32(prefixed);
-      let change = value ? summandOf(table, keyChecksum, value) : 0;
+      let change = value ? computeSummand(table, keyChecksum, value) : 0;
       if (!isAppendOnly(table)) {
         const replaced = this.read(prefixed);
-        if (replaced) change -= summandOf(table, keyChecksum, replaced);
+        if (replaced) change -= computeSummand(table, keyChecksum, replaced);
       } else if (value === null) {
-        change -= summandOf(table, keyChecksum, null);
+        change -= computeSummand(table, keyChecksum, null);
       }
       const at = TABLES.indexOf(table) * SUM_BYTES;
       sums.writeUInt32BE((sums.readUInt32BE(at) + change) >>> 0, at);

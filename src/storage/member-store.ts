@@ -70,9 +70,9 @@ async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   if (format === FORMAT) return marker;
   if (format < FORMAT) throw earlierFormat(disk.path);
   throw new NewerFormatError(
-    `data directory ${disk.path} has format ${format}, raftkv ${VERSION} reads format ${FORMAT} ` +
-      'and has changed nothing: a later version wrote it; start that version again, or restore a ' +
-      'backup',
+    `data directory ${disk.path} has format ${format}, but raftkv ${VERSION} reads format ` +
+      `${FORMAT} and has changed nothing; start the later version that wrote it, ` +
+      'or restore a backup',
   );
 }
 

@@ -138,7 +138,7 @@ export class RaftStoreOnDisk implements RaftStore {
     marker: SnapshotMarker,
     members: readonly KnownMember[],
   ): Promise<void> {
-    const state = { ...fieldsOf(marker), currentTerm: marker.term, lastIndex: marker.index };
+    const state = { ...toStateFields(marker), currentTerm: marker.term, lastIndex: marker.index };
     const counts = { serial: randomInt(2 ** 47, 2 ** 48), writes: 0 };
     const database = await disk.open(FIRST_RAFT_DATABASE, { create: true });
     await database
@@ -181,9 +181,8 @@ export class RaftStoreOnDisk implements RaftStore {
       assertOnlyLastWrite(end, checkpoint.serial);
       logger.warn(
         { path: end.path, offset: end.offset, sizeBytes: end.sizeBytes },
-        'discarding the unreadable end of the log. A crash during a write causes this, ' +
-          'and then nothing ' +
-          'acknowledged is lost. If the disk is damaged, acknowledged writes may be lost: check it',
+        'discarding the unreadable end of the log. After a crash during a write, this loses ' +
+          'nothing that was acknowledged. Check the disk, because damage can have the same effect',
       );
     }
     const database = await disk.open(name, { create: false });
@@ -368,7 +367,7 @@ export class RaftStoreOnDisk implements RaftStore {
       marker.index <= this.#lastIndex,
       `the log ends with ${this.#lastIndex}, before the marker ${marker.index}`,
     );
-    this.#state = { ...this.#state, ...fieldsOf(marker) };
+    this.#state = { ...this.#state, ...toStateFields(marker) };
   }
 
   #enqueue(write: Write): Promise<void> {
@@ -450,12 +449,12 @@ export class RaftStoreOnDisk implements RaftStore {
 
   /** After a failed write, the contents of the disk are unknown, so all later changes fail too. */
   #fail(group: readonly Pending[], cause: Error): void {
-    const failure = this.#failureOf(cause);
+    const failure = this.#classifyFailure(cause);
     this.#failure = failure;
     for (const pending of [...group, ...this.#queue.splice(0)]) pending.reject(failure);
   }
 
-  #failureOf(cause: Error): Error {
+  #classifyFailure(cause: Error): Error {
     if (cause instanceof StorageError) return cause;
     // A write can find a corrupt record, because it reads the entries that it moves or truncates.
     if (cause instanceof CorruptRecordError) {
@@ -484,7 +483,7 @@ export function readState(disk: Disk, database: Database, checkpoint: Checkpoint
   const path = disk.locationOf(checkpoint.database);
   const state = LogState.decode(readRecord(path, database, STATE_KEY, 'term and vote'));
   if (state.serial === checkpoint.serial) return state;
-  throw new LogElsewhereError(disk.path, `${path} is that of another one`);
+  throw new LogElsewhereError(disk.path, `${path} belongs to another data directory`);
 }
 
 function readRecord(path: string, database: Database, key: Buffer, what: string): Buffer {
@@ -529,7 +528,7 @@ export function decodeState(record: Buffer): LogState | null {
   }
 }
 
-function fieldsOf({ index, term, configuration }: SnapshotMarker) {
+function toStateFields({ index, term, configuration }: SnapshotMarker) {
   return { snapshotIndex: index, snapshotTerm: term, outgoingVoters: [], ...configuration };
 }
 

@@ -72,7 +72,7 @@ test(
     await assertRejects(
       [...argsOf('n1').slice(0, 1), '--name=n1', '--listen-client-urls=http://127.0.0.1:0'],
       1,
-      /^raftkv: data directory .* is in use by another process; stop that one first/,
+      /^raftkv: data directory .* is in use by another process; stop it first/,
     );
     member.signal('SIGTERM');
     assert.equal(await member.ended, 0);

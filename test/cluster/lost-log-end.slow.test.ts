@@ -91,7 +91,7 @@ test(
     await cluster.ready();
     late.start();
     await cluster.ready();
-    await late.logs(/deleting log entries that conflict with those of the leader/);
+    await late.logs(/deleting log entries that conflict with the log of the leader/);
     await assertMembersEqual(cluster);
   },
 );

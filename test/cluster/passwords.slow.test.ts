@@ -108,7 +108,7 @@ test('a hash that would take days does not stop the logins of other users', opti
   assert.equal(await outcome(admin, auth.userAdd, { name: 'ann', password: 'x' }, token), 'ok');
   assert.equal(await outcome(admin, auth.userChangePassword, change, token), 'ok');
   assert.equal(await logIn(admin, '', 'ann'), FAILED);
-  await member.logs(/has the cost 31.*--bcrypt-cost=31/);
+  await member.logs(/bcrypt cost 31 is too high.*--bcrypt-cost=31/);
   assert.equal(await logIn(admin, 'right'), 'ok');
 });
 

@@ -279,6 +279,43 @@ test('shows a lease, and reads only those that are visible', options, async () =
   await Promise.all(leases.map((lease) => lease.close()));
 });
 
+test('releases a lock by force, and revokes a lease', options, async () => {
+  const url = `http://127.0.0.1:${cluster.members[0]?.clientPort}/v3`;
+  const post = (path: string, body: object) =>
+    fetch(`${url}/${path}`, { method: 'POST', body: JSON.stringify(body) });
+  await post('lease/grant', { ID: 0xabc, TTL: 600 });
+  await post('lock/lock', { name: btoa('stuck'), lease: 0xabc });
+  await open('locks');
+  const card = page.getByRole('article').filter({ hasText: 'stuck' });
+  await card.getByRole('button', { name: 'Release' }).click();
+  await page.getByRole('button', { name: 'Release it anyway' }).click();
+  await card.waitFor({ state: 'detached' });
+  await open('leases');
+  const row = page.getByRole('listitem').filter({ has: page.getByText('abc', { exact: true }) });
+  await row.getByRole('button', { name: 'Revoke' }).click();
+  await page.getByRole('dialog').getByRole('button', { name: 'Revoke' }).click();
+  await row.waitFor({ state: 'detached' });
+});
+
+test('moves through the tree with the arrow keys', options, async () => {
+  for (const key of ['!a/', '!a/1', '!b']) await client.put(key, '');
+  await open('keys');
+  await page.getByRole('treeitem', { name: '!b' }).waitFor();
+  await page.getByRole('tree').focus();
+  const press = async (key: string, focused: string): Promise<void> => {
+    await page.keyboard.press(key);
+    await page.locator('.focused').getByText(focused, { exact: true }).waitFor();
+  };
+  await press('ArrowRight', '!a/');
+  await page.getByRole('treeitem', { name: '1', exact: true }).waitFor();
+  await press('ArrowRight', '(the folder itself is a key)');
+  await press('ArrowDown', '1');
+  await press('ArrowLeft', '!a/');
+  await press('ArrowLeft', '!a/');
+  await press('ArrowDown', '!b');
+  await press('Home', '!a/');
+});
+
 test('loads users again after a failure', options, async () => {
   await page.route('**/v3/auth/user/list', (route) => route.abort(), { times: 1 });
   await open('users');

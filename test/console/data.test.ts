@@ -122,11 +122,11 @@ test('a request that was sent before the login does not end the session', async 
     await nextTurn();
     return new Response(JSON.stringify(rejected), { status: 400 });
   };
-  const early = call('kv/range');
+  const early = call('kv/range', {});
   session.value = { user: 'ann', token: 'ann.1' };
   await assert.rejects(early);
   assert.equal(session.value?.user, 'ann');
-  await assert.rejects(call('kv/range'));
+  await assert.rejects(call('kv/range', {}));
   assert.equal(session.value, null);
 });
 

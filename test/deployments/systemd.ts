@@ -161,7 +161,7 @@ END
   test('a revocation list that the member could not read again is refused', () =>
     withChange(
       `install -m 0600 /dev/null /etc/raftkv/crl; echo "client-crl-file: /etc/raftkv/crl" >> ${CONFIG}`,
-      () => assertStaysDown(2, /crl may not be used by this user/),
+      () => assertStaysDown(2, /crl is not accessible to this user/),
     ));
 
   test('a wrong option is not tried again', () =>

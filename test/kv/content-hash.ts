@@ -1,8 +1,8 @@
+import { crc32 } from 'node:zlib';
 import { encodeAlarmKey, encodeAlarmRecord } from '../../src/kv/alarms.js';
 import type { LeaseTable } from '../../src/kv/lease-table.js';
 import type { Mvcc } from '../../src/kv/mvcc.js';
 import { KvStateMachine } from '../../src/kv/state-machine.js';
-import { crc32 } from '../../src/lib/crc32.js';
 import { Member } from '../../src/rpc/generated/raftkv.store.js';
 
 /** A hash of the whole replicated state. */

@@ -34,7 +34,7 @@ test('the first probe finds that an idle cluster cannot commit', async () => {
   for (const host of [hanging, leader]) {
     const { status, text } = await get(host, '/readyz');
     assert.equal(status, 503);
-    assert.match(text, /^\[-\]commit failed: no majority of the voters stores entries$/m);
+    assert.match(text, /^\[-\]commit failed: a majority of the voters cannot store entries$/m);
     assert.match((await get(host, '/health')).text, /"false","reason":"COMMIT ERROR:no majority/);
     assert.equal((await get(host, '/livez')).status, 200);
   }

@@ -50,7 +50,7 @@ test('rejects a leadership transfer on a follower, a single member and a stopped
   const single = await clusterLedBy('n1', ['n1']);
   await assert.rejects(
     single.member('n1').up.transferLeadership(),
-    new TransferError('there is no other member to lead'),
+    new TransferError('no other voter can become leader'),
   );
 });
 

@@ -1,6 +1,6 @@
+import { crc32 } from 'node:zlib';
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
-import { crc32 } from '../../src/lib/crc32.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import type { MembershipChange } from '../../src/member/membership/change-reporter.js';

@@ -16,7 +16,7 @@ const EXPECTED = [
   'member: add',
   'member: remove',
   'log: installed snapshot',
-  'log: stepping down, no quorum answers',
+  'log: stepping down, a quorum does not respond',
   'bare majority served',
 ];
 

@@ -13,7 +13,7 @@ import { type MemberApi, promised } from '../../member/api.js';
 import { AuthUserAddRequest, AuthUserGrantRoleRequest } from '../../rpc/generated/etcdserverpb.js';
 import { EMPTY } from '../../rpc/message.js';
 
-const RETRY_PAUSE_MS = 100;
+const RETRY_DELAY_MS = 100;
 
 export interface InitialRootParts {
   readonly member: MemberApi & { readonly isStopped: boolean };
@@ -38,12 +38,12 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<boolea
       await member.linearizableRead();
       const operation = nextOperation(member.auth.view);
       if (operation === null) break;
-      const command = encodeAuthCommand(operation, await requestOf(operation, hashPassword));
+      const command = encodeAuthCommand(operation, await encodeRequest(operation, hashPassword));
       await promised((done) => member.propose(CommandKind.auth, command, {}, done));
       if (operation === AuthOperation.enable) logger.info({}, 'enabled authentication for root');
     } catch (err) {
       logger.debug({ err }, 'the user root could not be created, trying again');
-      await clock.sleep(RETRY_PAUSE_MS);
+      await clock.sleep(RETRY_DELAY_MS);
     }
   }
   return member.auth.view.isEnabled;
@@ -57,7 +57,7 @@ function nextOperation(auth: AuthView): AuthOperation | null {
   return auth.revision === 3 && auth.hasRole(ROOT, ROOT) ? AuthOperation.enable : null;
 }
 
-async function requestOf(operation: AuthOperation, hashPassword: () => Promise<string>) {
+async function encodeRequest(operation: AuthOperation, hashPassword: () => Promise<string>) {
   if (operation === AuthOperation.enable) return EMPTY;
   return operation === AuthOperation.userAdd
     ? AuthUserAddRequest.encode({ name: ROOT, hashedPassword: await hashPassword() })

@@ -55,7 +55,7 @@ export class SimpleTokens implements TokenScheme {
     { remainingMs }: Pick<CallContext, 'remainingMs'>,
   ): Promise<IssuedToken> {
     const token = randomBytes(18).toString('base64url');
-    const entry = Authenticate.encode({ name: user, digest: digestOf(token), revision });
+    const entry = Authenticate.encode({ name: user, digest: hashToken(token), revision });
     const command = encodeAuthCommand(AuthOperation.authenticate, entry);
     const result = await promised<KvResult>((done) =>
       this.member.propose(CommandKind.auth, command, { remainingMs }, done),
@@ -64,7 +64,7 @@ export class SimpleTokens implements TokenScheme {
   }
 
   verify(token: string, call: WaitingCall): Credentials | null | Promise<Credentials | null> {
-    const digest = digestOf(token);
+    const digest = hashToken(token);
     const isRevoked = (): boolean => this.member.auth.userOfToken(digest) === null;
     const find = (): Credentials | null => {
       const user = this.member.auth.userOfToken(digest);
@@ -83,6 +83,6 @@ export class SimpleTokens implements TokenScheme {
   }
 }
 
-function digestOf(token: string): string {
+function hashToken(token: string): string {
   return createHash('sha256').update(token).digest('base64');
 }

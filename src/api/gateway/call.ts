@@ -5,7 +5,7 @@ import type { CallMeter } from '../../rpc/call-meters.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
 import { SERVER_STOPPED } from '../errors.js';
-import { connectionOf, type HttpConnection, sendJson } from '../http/http-server.js';
+import { findConnection, type HttpConnection, sendText } from '../http/http-server.js';
 import { ResponseWriter } from './response-writer.js';
 
 /** Headers with this prefix become gRPC metadata, as in grpc-gateway. */
@@ -30,7 +30,7 @@ export class GatewayCall implements UnaryContext {
     readonly meter: CallMeter,
     onError: (error: Error) => void,
   ) {
-    this.#connection = connectionOf(request);
+    this.#connection = findConnection(request);
     this.budget = new CallMemory(this.#connection);
     this.peerAddress = this.#connection.peerAddress;
     this.writer = new ResponseWriter(response, this.memory, onError);
@@ -163,5 +163,10 @@ export function sendFailure(
   }
   if (code === Status.UNAUTHENTICATED) response.setHeader('www-authenticate', message);
   // Clients made for etcd before 3.6, such as Patroni, read the text from `error`.
-  sendJson(response, httpCode, { code, message, error: message });
+  sendText(
+    response,
+    httpCode,
+    JSON.stringify({ code, message, error: message }),
+    'application/json',
+  );
 }

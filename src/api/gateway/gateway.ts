@@ -1,5 +1,4 @@
 import type { IncomingMessage, ServerResponse } from 'node:http';
-import { asError } from '../../lib/errors.js';
 import { GrowingBuffer } from '../../lib/growing-buffer.js';
 import type { Logger } from '../../lib/logger.js';
 import type { CallMeters } from '../../rpc/call-meters.js';
@@ -17,7 +16,7 @@ import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { StatusError, statusOf } from '../errors.js';
 import { GatewayCall, sendFailure } from './call.js';
-import { encodeJson, jsonOf, parseJson, PIECE_BYTES } from './json.js';
+import { encodeJson, toJson, parseJson, PIECE_BYTES } from './json.js';
 
 export interface GatewayOptions {
   /** The services that clients can call. */
@@ -106,7 +105,7 @@ export class Gateway {
       if (stream) await this.#callStream(method, stream, call);
       else if (unary) await this.#callUnary(method, unary, call);
     } catch (thrown) {
-      call.fail(statusOf(asError(thrown), logger));
+      call.fail(statusOf(thrown, logger));
     }
   }
 
@@ -123,7 +122,7 @@ export class Gateway {
         try {
           sendReply(method, call, reply);
         } catch (thrown) {
-          call.fail(statusOf(asError(thrown), this.options.logger));
+          call.fail(statusOf(thrown, this.options.logger));
         }
       });
     });
@@ -132,7 +131,7 @@ export class Gateway {
   /** The response has one line for each message. */
   async #callStream(method: Method, handler: StreamHandler, call: GatewayCall): Promise<void> {
     call.request.socket.setTimeout(0);
-    const listener = handler(streamOf(method, call), call);
+    const listener = handler(toServerStream(method, call), call);
     call.onCancel(() => listener.onCancel());
     if (method.clientStreams) await this.#receiveObjects(method, call, listener);
     else await this.#receiveMessage(method, call, (message) => listener.onMessage(message));
@@ -228,7 +227,7 @@ export class Gateway {
 /** @throws if a small reply cannot be converted. The call stays open in that case */
 function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
   const { request, response, writer } = call;
-  const json = jsonOf(method.response, reply);
+  const json = toJson(method.response, reply);
   const text = reply.length <= PIECE_BYTES ? [...json].join('') : null;
   if (!call.setOver(Status.OK)) return;
   call.meter.onSent(reply.length);
@@ -242,11 +241,11 @@ function sendReply(method: Method, call: GatewayCall, reply: Uint8Array): void {
   writer.afterMessages(() => response.end());
 }
 
-function streamOf(method: Method, call: GatewayCall): ServerStream {
+function toServerStream(method: Method, call: GatewayCall): ServerStream {
   const { response, writer } = call;
-  function* lineOf(message: Uint8Array): Generator<string, void> {
+  function* toLine(message: Uint8Array): Generator<string, void> {
     yield '{"result":';
-    yield* jsonOf(method.response, message);
+    yield* toJson(method.response, message);
     yield '}\n';
   }
   return {
@@ -254,7 +253,7 @@ function streamOf(method: Method, call: GatewayCall): ServerStream {
       if (call.isOver) return true;
       call.meter.onSent(message.length);
       if (!response.headersSent) response.writeHead(200, HEADERS);
-      return writer.write(message.length, lineOf(message), call.budget.hadRoom);
+      return writer.write(message.length, toLine(message), call.budget.hadRoom);
     },
     hasRoom(bytes) {
       if (call.isOver || call.budget.hasRoom(bytes)) return true;

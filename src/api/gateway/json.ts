@@ -9,6 +9,7 @@ import type { Field, MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
 import { DELIMITED, tagOf, WireReader, WireWriter } from '../../rpc/wire.js';
 import { StatusError } from '../errors.js';
+import { findEnumName, readField } from '../fields.js';
 
 /** The text is not JSON, or does not fit the message type. */
 export class JsonError extends StatusError {
@@ -53,7 +54,7 @@ export function parseJson(json: Buffer): unknown {
       text.replace(STRING_OR_NUMBER, (token) => (isLong(token) ? `"${token}"` : token)),
     );
   } catch (thrown) {
-    throw new JsonError(thrown instanceof Error ? thrown.message : String(thrown));
+    throw new JsonError((thrown as SyntaxError).message);
   }
 }
 
@@ -186,9 +187,9 @@ export const PIECE_BYTES = 64 * 1024;
  *
  * @throws MalformedMessageError
  */
-export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generator<string, void> {
+export function* toJson(type: MessageType<unknown>, bytes: Uint8Array): Generator<string, void> {
   if (bytes.length <= PIECE_BYTES) {
-    yield JSON.stringify(fieldsOf(type, type.decode(bytes)));
+    yield JSON.stringify(convertMessage(type, type.decode(bytes)));
     return;
   }
   // Embedded messages are converted one by one, and all other fields at the end.
@@ -207,39 +208,33 @@ export function* jsonOf(type: MessageType<unknown>, bytes: Uint8Array): Generato
       continue;
     }
     if (field === last) yield ',';
-    else yield `${last ? `${endOf(last)},` : '{'}"${field.name}":${field.isRepeated ? '[' : ''}`;
+    else
+      yield `${last ? `${closingBracket(last)},` : '{'}"${field.name}":${field.isRepeated ? '[' : ''}`;
     last = field;
-    yield* jsonOf(field.message, reader.bytes());
+    yield* toJson(field.message, reader.bytes());
   }
-  const rest = JSON.stringify(fieldsOf(type, type.decode(Buffer.concat(others))));
-  yield last ? endOf(last) + (rest === '{}' ? '}' : `,${rest.slice(1)}`) : rest;
+  const rest = JSON.stringify(convertMessage(type, type.decode(Buffer.concat(others))));
+  yield last ? closingBracket(last) + (rest === '{}' ? '}' : `,${rest.slice(1)}`) : rest;
 }
 
-const endOf = ({ isRepeated }: Field): string => (isRepeated ? ']' : '');
+const closingBracket = ({ isRepeated }: Field): string => (isRepeated ? ']' : '');
 
-function fieldsOf(type: MessageType<unknown>, message: unknown): Record<string, unknown> {
-  const values = message as Readonly<Record<string, unknown>>;
+function convertMessage(type: MessageType<unknown>, message: unknown): Record<string, unknown> {
   const json: Record<string, unknown> = {};
   for (const field of type.fields()) {
-    const { name, property, oneof, isRepeated } = field;
-    const chosen =
-      oneof === undefined ? null : (values[oneof] as { case: string; value: unknown } | undefined);
-    const value =
-      chosen === null ? values[property] : chosen?.case === property ? chosen.value : undefined;
+    const value = readField(message, field);
     const isZero = !value || (value as { readonly length?: number }).length === 0;
     if (isZero) continue;
-    json[name] = isRepeated
-      ? (value as readonly unknown[]).map((one) => valueOf(field, one))
-      : valueOf(field, value);
+    json[field.name] = field.isRepeated
+      ? (value as readonly unknown[]).map((one) => convertValue(field, one))
+      : convertValue(field, value);
   }
   return json;
 }
 
-function valueOf({ kind, isKey, message, enumType }: Field, value: unknown): unknown {
-  if (message) return fieldsOf(message, value);
-  if (enumType) {
-    return Object.keys(enumType.values).find((name) => enumType.values[name] === value) ?? value;
-  }
+function convertValue({ kind, isKey, message, enumType }: Field, value: unknown): unknown {
+  if (message) return convertMessage(message, value);
+  if (enumType) return findEnumName(enumType, value) ?? value;
   if (kind === 'bytes') {
     return (isKey ? bytesOf(value as string) : (value as Buffer)).toString('base64');
   }

@@ -36,7 +36,7 @@ export function admit(
   const { origins } = access;
   const { origin } = request.headers;
   const isListed = origins.has('*') || (origin !== undefined && origins.has(origin));
-  const host = nameOf(authorityOf(request));
+  const host = withoutPort(readAuthority(request));
   if (!isHostAccepted(access, host, request, isListed)) {
     sendText(response, 421, unknownHost(host));
     return false;
@@ -47,8 +47,7 @@ export function admit(
   }
   if (isListed) allowOrigin(response, origins.has('*') ? '*' : (origin as string));
   if (request.method !== 'OPTIONS') return true;
-  response.writeHead(200, { 'content-length': 0 });
-  response.end();
+  response.writeHead(200, { 'content-length': 0 }).end();
   return false;
 }
 
@@ -89,7 +88,7 @@ function isFromOtherOrigin(request: IncomingMessage): boolean {
   if (site !== undefined) {
     return site !== 'same-origin' && site !== 'none' && !isNavigation(request);
   }
-  return origin !== undefined && origin.replace(/^https?:\/\//, '') !== authorityOf(request);
+  return origin !== undefined && origin.replace(/^https?:\/\//, '') !== readAuthority(request);
 }
 
 /** The user has followed a link. The page with the link cannot read the response. */
@@ -110,20 +109,19 @@ function allowOrigin(response: ServerResponse, origin: string): void {
 }
 
 /** Host and port as the client knows them. In HTTP/2 they are a pseudo-header. */
-function authorityOf({ headers }: IncomingMessage): string {
+function readAuthority({ headers }: IncomingMessage): string {
   return (headers.host ?? String(headers[':authority'] ?? '')).toLowerCase();
 }
 
-/** The authority without its port. */
-function nameOf(authority: string): string {
+function withoutPort(authority: string): string {
   return /^\[([^\]]*)\](:\d+)?$/.exec(authority)?.[1] ?? authority.replace(/:\d*$/, '');
 }
 
 function unknownHost(host: string): string {
   const name = JSON.stringify(host);
   return (
-    `raftkv does not accept requests for the host name ${name}: ` +
-    'a web page could have sent it there (DNS rebinding).\n' +
+    `raftkv does not accept requests for the host name ${name}, ` +
+    'because they could come from a malicious web page (DNS rebinding).\n' +
     'Use an address or an advertised name of this member, ' +
     `or allow the name with --host-whitelist ${name}.\n`
   );
@@ -132,7 +130,7 @@ function unknownHost(host: string): string {
 function unknownOrigin(origin: string | undefined): string {
   const page = origin === undefined ? 'another site' : JSON.stringify(origin);
   return (
-    `raftkv does not accept requests of web pages from ${page}.\n` +
+    `raftkv does not accept requests from web pages of ${page}.\n` +
     `To allow them, start the member with --cors ${JSON.stringify(origin ?? '*')}.\n`
   );
 }

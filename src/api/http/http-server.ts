@@ -48,7 +48,7 @@ const MIN_SLICE_BYTES = 128;
 const connections = new WeakMap<Socket, HttpConnection>();
 
 /** The connection of a request that an HttpServer has received. */
-export function connectionOf({ socket }: IncomingMessage): HttpConnection {
+export function findConnection({ socket }: IncomingMessage): HttpConnection {
   return connections.get(socket) as HttpConnection;
 }
 
@@ -144,7 +144,7 @@ export class HttpServer {
       socket.destroy();
       return;
     }
-    const connection = connectionOf(request);
+    const connection = findConnection(request);
     const { memory } = connection;
     this.#busy.add(socket);
     connection.idleSince = Infinity;
@@ -164,7 +164,7 @@ export class HttpServer {
     if (lacksHost) sendText(response, 400, '400 Bad Request: missing required Host header\n');
     else this.listener(request, response);
     // The request is charged after the handler has started, so that /metrics does not count itself.
-    memory.add(STREAM_BYTES + headerBytesOf(request));
+    memory.add(STREAM_BYTES + estimateHeaderBytes(request));
   }
 
   /** Resolves when all requests have been answered. */
@@ -210,36 +210,20 @@ function inTurns(
   };
 }
 
-function headerBytesOf({ url = '', rawHeaders }: IncomingMessage): number {
+function estimateHeaderBytes({ url = '', rawHeaders }: IncomingMessage): number {
   return rawHeaders.reduce((sum, text) => sum + text.length + STRING_BYTES, url.length);
 }
 
-export function sendText(response: ServerResponse, status: number, text: string): void {
-  response.writeHead(status, {
-    'content-type': 'text/plain; charset=utf-8',
-    'content-length': Buffer.byteLength(text),
-    'x-content-type-options': 'nosniff',
-  });
-  response.end(text);
-}
-
-export function sendContent(
+export function sendText(
   response: ServerResponse,
   status: number,
-  contentType: string,
   text: string,
+  contentType = 'text/plain; charset=utf-8',
 ): void {
   response.writeHead(status, {
     'content-type': contentType,
     'content-length': Buffer.byteLength(text),
+    'x-content-type-options': 'nosniff',
   });
   response.end(text);
-}
-
-export function sendJson(response: ServerResponse, status: number, content: object): void {
-  sendContent(response, status, 'application/json', JSON.stringify(content));
-}
-
-export function sendNotFound(response: ServerResponse): void {
-  sendText(response, 404, '404 page not found\n');
 }

@@ -2,7 +2,7 @@ import { AlarmType } from '../../kv/alarms.js';
 import { KvError } from '../../kv/errors.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
-import type { MemberApi } from '../../member/api.js';
+import { type MemberApi, promised } from '../../member/api.js';
 import { MemberError } from '../../member/errors.js';
 import { findingText, withCode } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
@@ -10,10 +10,11 @@ import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import { statusOf } from '../errors.js';
 
-interface ProbeReply {
+interface PageContent {
   readonly status: number;
-  /** Sent as plain text, as in etcd, even if it is JSON. */
   readonly text: string;
+  /** Plain text by default. As in etcd, that includes the JSON of /health. */
+  readonly contentType?: string;
 }
 
 /** Results of /health, for the metrics. */
@@ -23,7 +24,7 @@ export interface HealthCounts {
 }
 
 /** Handles one path. */
-export type Probe = (query: URLSearchParams) => Promise<ProbeReply>;
+export type Page = (query: URLSearchParams) => Promise<PageContent>;
 
 /** Rejects with a short reason if the check fails. */
 type Check = () => Promise<void>;
@@ -39,25 +40,25 @@ export function probes(
   member: MemberApi,
   logger: Logger,
   counts: HealthCounts,
-): ReadonlyMap<string, Probe> {
-  const failure = (error: Error) => new Error(statusOf(error, logger).message);
-  const linearizableRead: Check = () =>
-    member.linearizableRead().catch((thrown: unknown) => Promise.reject(failure(asError(thrown))));
-  const localRead =
-    (isExpected: (error: Error) => boolean): Check =>
-    () =>
-      new Promise((resolve, reject) => {
-        member.range(LOCAL_READ, {}, (error) =>
-          error && !isExpected(error) ? reject(failure(error)) : resolve(),
-        );
-      });
-  const serializableRead = localRead(isRefusal);
+): ReadonlyMap<string, Page> {
+  const throwStatus = (thrown: unknown): never => {
+    throw new Error(statusOf(thrown, logger).message);
+  };
+  const linearizableRead: Check = () => member.linearizableRead().catch(throwStatus);
+  const localRead = async (isExpected: (thrown: unknown) => boolean): Promise<void> => {
+    try {
+      await promised((done) => member.range(LOCAL_READ, {}, done));
+    } catch (thrown) {
+      if (!isExpected(thrown)) throwStatus(thrown);
+    }
+  };
   // A member whose data is being replaced is not ready, but must not be restarted.
-  const anyAnswer = localRead((error) => isRefusal(error) || isRepair(error));
-  const livenessRead: Check = async () => (member.isReplacingData ? undefined : anyAnswer());
+  const livenessRead: Check = async () => {
+    if (!member.isReplacingData) await localRead((error) => isRefusal(error) || isRepair(error));
+  };
   const nonLearner: Check = async () => {
     if (!member.membership.servesClients) throw new Error('not supported for learner');
-    if (member.isAwaitingVote) throw new Error('waiting for the vote that this member is due');
+    if (member.isAwaitingVote) throw new Error('waiting to be promoted to a voter');
   };
   const noCorruption: Check = async () => {
     if (member.maintenance.alarms(AlarmType.corrupt).length > 0) {
@@ -74,21 +75,21 @@ export function probes(
   // Reads may work while the disks of a majority hang, because heartbeats confirm them.
   const commit: Check = async () => {
     const health = await member.recentHealth();
-    if (health && health.tolerance < 0) throw new Error('no majority of the voters stores entries');
+    if (health && health.tolerance < 0)
+      throw new Error('a majority of the voters cannot store entries');
   };
 
   /** etcd's checks come first, in etcd's order, followed by the checks that only raftkv has. */
-  const readiness: ReadonlyMap<string, Check> = new Map([
-    ['data_corruption', noCorruption],
-    ['serializable_read', serializableRead],
-    ['linearizable_read', linearizableRead],
-    ['non_learner', nonLearner],
-    ['disk_space', diskSpace],
-    ['commit', commit],
-  ]);
-  const liveness: ReadonlyMap<string, Check> = new Map([['serializable_read', livenessRead]]);
+  const readiness = {
+    data_corruption: noCorruption,
+    serializable_read: () => localRead(isRefusal),
+    linearizable_read: linearizableRead,
+    non_learner: nonLearner,
+    disk_space: diskSpace,
+    commit,
+  };
 
-  const unwell = async (query: URLSearchParams): Promise<string> => {
+  const findProblem = async (query: URLSearchParams): Promise<string> => {
     const isSerializable = query.get('serializable') === 'true';
     const excluded = query.getAll('exclude');
     const alarm = member.maintenance
@@ -96,28 +97,28 @@ export function probes(
       .find(({ type }) => !excluded.includes(ALARM_NAMES[type]));
     if (alarm !== undefined) return `ALARM ${ALARM_NAMES[alarm.type]}`;
     if (!isSerializable && member.status().leaderId === null) return 'RAFT NO LEADER';
-    if (isSerializable) return reasonOf('RANGE', livenessRead);
-    return (await reasonOf('RANGE', linearizableRead)) || reasonOf('COMMIT', commit);
+    if (isSerializable) return describeFailure('RANGE', livenessRead);
+    return (await describeFailure('RANGE', linearizableRead)) || describeFailure('COMMIT', commit);
   };
-  const health: Probe = async (query) => {
-    const reason = await unwell(query);
+  const health: Page = async (query) => {
+    const reason = await findProblem(query);
     if (reason === '') counts.successes++;
     else counts.failures++;
     const text = JSON.stringify({ health: reason === '' ? 'true' : 'false', reason });
     return reason === '' ? { status: 200, text } : { status: 503, text: `${text}\n` };
   };
   // Callers share one round of requests, so that they cannot flood the peers.
-  let round: Promise<ProbeReply> | null = null;
+  let round: Promise<PageContent> | null = null;
   return new Map([
     ['/health', health],
     ['/can-stop', () => (round ??= canStop(member).finally(() => (round = null)))],
-    ...checklist('/livez', liveness),
+    ...checklist('/livez', { serializable_read: livenessRead }),
     ...checklist('/readyz', readiness),
   ]);
 }
 
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
-async function canStop(member: MemberApi): Promise<ProbeReply> {
+async function canStop(member: MemberApi): Promise<PageContent> {
   const { serves, summary, findings } = judge(await member.describeMembers('recent'));
   if (!serves) return { status: 503, text: `${summary.message}\n` };
   const needed = withCode(findings, 'VOTERS_NEEDED');
@@ -126,7 +127,7 @@ async function canStop(member: MemberApi): Promise<ProbeReply> {
 }
 
 /** Returns why a check fails, in the format of /health, or an empty string if it succeeds. */
-function reasonOf(name: string, check: Check): Promise<string> {
+function describeFailure(name: string, check: Check): Promise<string> {
   return check().then(
     () => '',
     (thrown: unknown) => `${name} ERROR:${asError(thrown).message}`,
@@ -137,29 +138,27 @@ function reasonOf(name: string, check: Check): Promise<string> {
  * Probes are not authenticated. If the member rejects the read only for that reason, the check
  * succeeds, as in etcd.
  */
-function isRefusal(error: Error): boolean {
+function isRefusal(error: unknown): boolean {
   return (
     error instanceof KvError &&
     (error.code === 'KV_USER_EMPTY' || error.code === 'KV_PERMISSION_DENIED')
   );
 }
 
-function isRepair(error: Error): boolean {
+function isRepair(error: unknown): boolean {
   return error instanceof MemberError && error.code === 'MEMBER_REPAIRING';
 }
 
 /** Returns one probe that runs all `checks`, and one probe for each single check. */
-function checklist(path: string, checks: ReadonlyMap<string, Check>): [string, Probe][] {
-  const all: Probe = (query) => {
-    const excluded = query.getAll('exclude');
-    return runChecks(
-      [...checks].filter(([name]) => !excluded.includes(name)),
-      query,
-    );
+function checklist(path: string, checks: Record<string, Check>): [string, Page][] {
+  const named = Object.entries(checks);
+  const all: Page = (query) => {
+    const included = named.filter(([name]) => !query.getAll('exclude').includes(name));
+    return runChecks(included, query);
   };
-  const single = [...checks].map((check): [string, Probe] => [
-    `${path}/${check[0]}`,
-    (query) => runChecks([check], query),
+  const single = named.map(([name, check]): [string, Page] => [
+    `${path}/${name}`,
+    (query) => runChecks([[name, check]], query),
   ]);
   return [[path, all], ...single];
 }
@@ -168,18 +167,18 @@ function checklist(path: string, checks: ReadonlyMap<string, Check>): [string, P
 async function runChecks(
   checks: readonly (readonly [name: string, check: Check])[],
   query: URLSearchParams,
-): Promise<ProbeReply> {
-  let isWell = true;
+): Promise<PageContent> {
+  let hasPassed = true;
   let lines = '';
   for (const [name, check] of checks) {
     try {
       await check();
       lines += `[+]${name} ok\n`;
     } catch (thrown) {
-      isWell = false;
+      hasPassed = false;
       lines += `[-]${name} failed: ${asError(thrown).message}\n`;
     }
   }
-  if (!isWell) return { status: 503, text: `${lines}\n` };
+  if (!hasPassed) return { status: 503, text: `${lines}\n` };
   return { status: 200, text: query.has('verbose') ? `${lines}ok\n` : 'ok\n' };
 }

@@ -1,13 +1,12 @@
 import type { IncomingMessage, RequestListener, ServerResponse } from 'node:http';
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import { ETCD_CLUSTER_VERSION, ETCD_VERSION } from '../../lib/version.js';
 import type { MemberApi } from '../../member/api.js';
 import type { Gateway } from '../gateway/gateway.js';
 import { admit, DEFAULT_ACCESS, type HttpAccess } from './access.js';
 import type { ConsolePages } from './console.js';
-import { sendContent, sendJson, sendNotFound, sendText } from './http-server.js';
-import { type HealthCounts, type Probe, probes } from './probes.js';
+import { sendText } from './http-server.js';
+import { type HealthCounts, type Page, probes } from './probes.js';
 
 /** The page /metrics. */
 export interface MetricsPage {
@@ -15,11 +14,15 @@ export interface MetricsPage {
   text(): Promise<string>;
 }
 
-export interface HttpRoutesOptions {
-  readonly member: MemberApi;
+interface ListenerOptions {
   readonly logger: Logger;
   /** raftkv's version, for the `server` header of each response. */
   readonly version: string;
+  readonly access?: HttpAccess;
+}
+
+export interface HttpRoutesOptions extends ListenerOptions {
+  readonly member: MemberApi;
   readonly health?: HealthCounts;
   /** Without it, /metrics does not exist. */
   readonly metrics?: MetricsPage;
@@ -27,11 +30,7 @@ export interface HttpRoutesOptions {
   readonly gateway?: Gateway;
   /** Answers requests for the web console. */
   readonly console?: ConsolePages | null;
-  readonly access?: HttpAccess;
 }
-
-/** Answers a request for one path. */
-type Route = (query: URLSearchParams, response: ServerResponse) => Promise<void>;
 
 /**
  * Handles HTTP requests on the client port as etcd does: probes, /version, /metrics and the JSON
@@ -39,26 +38,24 @@ type Route = (query: URLSearchParams, response: ServerResponse) => Promise<void>
  */
 export function httpRoutes(options: HttpRoutesOptions): RequestListener {
   const { gateway, version, console } = options;
-  const routes = routesOf(options);
-  routes.set('/version', async (_query, response) => {
-    const versions = {
-      etcdserver: ETCD_VERSION,
-      etcdcluster: ETCD_CLUSTER_VERSION,
-      storage: ETCD_CLUSTER_VERSION,
-    };
-    sendJson(response, 200, { ...versions, raftkv: version });
+  const pages = monitoringPages(options);
+  const text = JSON.stringify({
+    etcdserver: ETCD_VERSION,
+    etcdcluster: ETCD_CLUSTER_VERSION,
+    storage: ETCD_CLUSTER_VERSION,
+    raftkv: version,
   });
-  return listenerOf(options, async (request, response) => {
-    const path = pathOf(request);
+  pages.set('/version', async () => ({ status: 200, text, contentType: 'application/json' }));
+  return createListener(options, async (path, request, response) => {
     if (gateway?.handle(path, request, response) || console?.(path, request, response)) return;
-    await follow(routes, request, response, console ? ['/console'] : []);
+    await sendPage(pages, path, response, console ? ['/console'] : []);
   });
 }
 
 /** Handles requests on a separate port for probes and Prometheus (`--listen-metrics-urls`). */
 export function metricsRoutes(options: Omit<HttpRoutesOptions, 'gateway'>): RequestListener {
-  const routes = routesOf(options);
-  return listenerOf(options, (request, response) => follow(routes, request, response));
+  const pages = monitoringPages(options);
+  return createListener(options, (path, _request, response) => sendPage(pages, path, response));
 }
 
 /**
@@ -71,78 +68,63 @@ export function servedElsewhere(version: string): RequestListener {
     sendText(
       response,
       421,
-      'Misdirected Request: this URL is for gRPC alone, HTTP is at --listen-client-http-urls\n',
+      'Misdirected Request: this URL serves only gRPC; use --listen-client-http-urls for HTTP\n',
     );
   };
 }
 
 /** Handles requests for a replica that is not a member yet. Only the liveness probe succeeds. */
-export function waitingRoutes(
-  options: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
-  reason: () => string,
-): RequestListener {
-  return listenerOf(options, async (request, response) => {
-    if (/^\/livez(\/|$)/.test(pathOf(request))) sendText(response, 200, 'ok\n');
+export function waitingRoutes(options: ListenerOptions, reason: () => string): RequestListener {
+  return createListener(options, async (path, _request, response) => {
+    if (/^\/livez(\/|$)/.test(path)) sendText(response, 200, 'ok\n');
     else sendText(response, 503, `waiting to join a cluster: ${reason()}\n`);
   });
 }
 
-function routesOf({
-  member,
-  logger,
-  metrics,
-  health = { successes: 0, failures: 0 },
-}: HttpRoutesOptions): Map<string, Route> {
-  const routes = new Map<string, Route>();
-  for (const [path, probe] of probes(member, logger, health)) routes.set(path, routeOf(probe));
+function monitoringPages(options: HttpRoutesOptions): Map<string, Page> {
+  const { member, logger, metrics, health = { successes: 0, failures: 0 } } = options;
+  const pages = new Map(probes(member, logger, health));
   if (metrics) {
-    routes.set('/metrics', async (_query, response) =>
-      sendContent(response, 200, metrics.contentType, await metrics.text()),
-    );
+    const { contentType } = metrics;
+    pages.set('/metrics', async () => ({ status: 200, text: await metrics.text(), contentType }));
   }
-  return routes;
+  return pages;
 }
 
-function routeOf(probe: Probe): Route {
-  return async (query, response) => {
-    const { status, text } = await probe(query);
-    sendText(response, status, text);
-  };
-}
-
-async function follow(
-  routes: ReadonlyMap<string, Route>,
-  request: IncomingMessage,
+async function sendPage(
+  pages: ReadonlyMap<string, Page>,
+  path: string,
   response: ServerResponse,
-  otherPages: readonly string[] = [],
+  otherPaths: readonly string[] = [],
 ): Promise<void> {
-  const path = pathOf(request);
-  const route = routes.get(path);
-  if (!route) {
-    const pages = [...otherPages, ...routes.keys()].filter((page) => page.lastIndexOf('/') === 0);
-    return path === '/' ? sendText(response, 404, overview(pages)) : sendNotFound(response);
+  const { method, url = '' } = response.req;
+  const page = pages.get(path);
+  if (!page) {
+    const hint = path === '/' ? overview([...otherPaths, ...pages.keys()]) : '';
+    return sendText(response, 404, `404 page not found\n${hint}`);
   }
   // etcd's handler for /metrics also answers HEAD.
-  if (request.method !== 'GET' && !(request.method === 'HEAD' && path === '/metrics')) {
+  if (method !== 'GET' && !(method === 'HEAD' && path === '/metrics')) {
     response.setHeader('allow', 'GET');
     return sendText(response, 405, 'Method Not Allowed\n');
   }
-  const [, query = ''] = (request.url ?? '').split('?', 2);
-  return route(new URLSearchParams(query), response);
+  const [, query] = url.split('?', 2);
+  const { status, text, contentType } = await page(new URLSearchParams(query));
+  sendText(response, status, text, contentType);
 }
 
 /** The text for people who open the address in a browser. The status is 404, as in etcd. */
-function overview(pages: readonly string[]): string {
+function overview(paths: readonly string[]): string {
+  const topLevel = paths.filter((path) => path.lastIndexOf('/') === 0);
   return (
-    '404 page not found\n\n' +
-    `This is a member of a raftkv cluster. Pages: ${pages.join(', ')}\n` +
-    'For keys, use the client URL with raftkv, etcdctl or another client of etcd, ' +
-    'or the JSON API: POST /v3/kv/range\n'
+    `\nThis is a member of a raftkv cluster. Pages: ${topLevel.join(', ')}\n` +
+    'To read or write keys, use this URL with raftkv, etcdctl or another etcd client, ' +
+    'or use the JSON API: POST /v3/kv/range\n'
   );
 }
 
-/** The decoded path. Not parsed with `URL`, which would throw for malformed input. */
-function pathOf({ url = '' }: IncomingMessage): string {
+/** Does not use `URL`, which would throw for malformed input. */
+function decodePath(url = ''): string {
   const [path = ''] = url.replace(/^https?:\/\/[^/?]*/i, '').split('?', 1);
   try {
     return decodeURIComponent(path);
@@ -151,20 +133,15 @@ function pathOf({ url = '' }: IncomingMessage): string {
   }
 }
 
-function listenerOf(
-  {
-    logger,
-    version,
-    access = DEFAULT_ACCESS,
-  }: Pick<HttpRoutesOptions, 'logger' | 'version' | 'access'>,
-  serve: (request: IncomingMessage, response: ServerResponse) => Promise<void>,
+function createListener(
+  { logger, version, access = DEFAULT_ACCESS }: ListenerOptions,
+  serve: (path: string, request: IncomingMessage, response: ServerResponse) => Promise<void>,
 ): RequestListener {
   return (request, response) => {
     response.setHeader('server', `raftkv/${version}`);
     if (!admit(access, request, response)) return;
-    serve(request, response).catch((thrown: unknown) => {
-      const error = asError(thrown);
-      logger.error({ err: error }, 'http request failed unexpectedly');
+    serve(decodePath(request.url), request, response).catch((err: unknown) => {
+      logger.error({ err }, 'http request failed unexpectedly');
       if (!response.headersSent) sendText(response, 500, 'Internal Server Error\n');
       else response.destroy();
     });

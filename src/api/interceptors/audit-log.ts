@@ -66,7 +66,7 @@ export class AuditLog {
       return log;
     } catch (thrown) {
       throw new AuditFileError(
-        `${options.path}: ${asError(thrown).message}; name a file that can be written`,
+        `${options.path}: ${asError(thrown).message}; set --audit-log to a writable file`,
       );
     }
   }

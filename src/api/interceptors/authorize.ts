@@ -1,5 +1,4 @@
 import { KvError, userEmpty } from '../../kv/errors.js';
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Credentials, MemberApi } from '../../member/api.js';
 import type { CallContext, CallStatus } from '../../rpc/handlers.js';
@@ -94,7 +93,7 @@ export class Authorizer {
     return this.#waiting
       .run(waiting, this.#reads.fromNow())
       .then(() => this.#decide(access, call, known, waiting))
-      .catch((thrown: unknown) => statusOf(asError(thrown), this.logger));
+      .catch((thrown: unknown) => statusOf(thrown, this.logger));
   }
 
   #decide(
@@ -107,25 +106,25 @@ export class Authorizer {
       call.budget.onAuthenticated('');
       return null;
     }
-    if (known !== undefined) return this.#refusalOf(access, known);
+    if (known !== undefined) return this.#checkAccess(access, known);
     const token = call.metadata(TOKEN) ?? call.metadata(AUTHORIZATION)?.replace(BEARER, '');
     if (token === undefined) {
       const user = this.usesCertificates ? call.peerCommonName : null;
       call.caller = user === null ? null : { user, revision: null };
       if (user !== null) call.budget.onAuthenticated(user);
-      return this.#refusalOf(access, call.caller);
+      return this.#checkAccess(access, call.caller);
     }
     const decide = (caller: Credentials | null): CallStatus | null => {
       call.caller = caller;
       if (caller !== null) call.budget.onAuthenticated(caller.user);
-      return caller === null ? INVALID_AUTH_TOKEN : this.#refusalOf(access, caller);
+      return caller === null ? INVALID_AUTH_TOKEN : this.#checkAccess(access, caller);
     };
     const found = this.tokens.verify(token, waiting);
     if (!(found instanceof Promise)) return decide(found);
-    return found.then(decide).catch((thrown: unknown) => statusOf(asError(thrown), this.logger));
+    return found.then(decide).catch((thrown: unknown) => statusOf(thrown, this.logger));
   }
 
-  #refusalOf(access: Access, caller: Credentials | null): CallStatus | null {
+  #checkAccess(access: Access, caller: Credentials | null): CallStatus | null {
     const permissions = this.member.auth.permissionsOf(caller);
     if (permissions === null || access === 'ANYBODY') return null;
     try {
@@ -179,7 +178,7 @@ export class AuthorizedMessages implements WaitingCall {
     this.call.budget.charge(bytes + OVERHEAD_BYTES);
     const last = decision
       .then(act)
-      .catch((thrown: unknown) => this.#refuse(statusOf(asError(thrown), this.logger)))
+      .catch((thrown: unknown) => this.#refuse(statusOf(thrown, this.logger)))
       .then(() => {
         this.call.budget.charge(-bytes - OVERHEAD_BYTES);
         if (this.#last === last) this.#last = null;

@@ -1,9 +1,10 @@
-import { bytesOf, type KeyString } from '../../kv/key.js';
+import { bytesOf, type KeyRange, type KeyString } from '../../kv/key.js';
 import { formatId } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
-import type { Field, MessageType } from '../../rpc/message.js';
+import type { MessageType } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
+import { findEnumName, readField } from '../fields.js';
 
 /** The maximum number of ranges shown per request, and of strings shown per field. */
 const MAX_SHOWN = 16;
@@ -24,18 +25,16 @@ export type RequestSummary = Readonly<
   Record<string, string | number | readonly string[] | readonly KeySummary[]>
 >;
 
-type Message = Readonly<Record<string, unknown>>;
-
 /** The fields that the option `log` of the method names. Empty if the request is malformed. */
 export function summarizeRequest({ log, request: type }: Method, request: Buffer): RequestSummary {
   if (log.length === 0) return {};
   try {
-    const message = type.decode(request) as Message;
+    const message = type.decode(request);
     const parts = log.map((entry): RequestSummary => {
       const [name = '', path = name] = entry.split('=');
       return name === 'keys'
         ? summarizeKeys(type, message)
-        : { [name]: shown(type, message, path.split('.')) };
+        : { [name]: showField(type, message, path.split('.')) };
     });
     return Object.assign({}, ...parts) as RequestSummary;
   } catch (error) {
@@ -60,56 +59,40 @@ function keyText(name: string, key: KeyString): KeySummary {
     : { [name]: shortText(text) };
 }
 
-function summarizeKeys(type: MessageType<unknown>, message: Message): RequestSummary {
+function summarizeKeys(type: MessageType<unknown>, message: unknown): RequestSummary {
   const ranges = [...rangesIn(type, message)];
-  const keys = ranges.slice(0, MAX_SHOWN).map(([key, rangeEnd]) => summarizeKey(key, rangeEnd));
+  const keys = ranges.slice(0, MAX_SHOWN).map(({ key, rangeEnd }) => summarizeKey(key, rangeEnd));
   return ranges.length > MAX_SHOWN ? { keys, ranges: ranges.length } : { keys };
 }
 
 /** The keys and ranges of a message and of its nested messages. */
-function* rangesIn(
-  type: MessageType<unknown>,
-  message: Message,
-): Generator<readonly [KeyString, KeyString]> {
+function* rangesIn(type: MessageType<unknown>, message: unknown): Generator<KeyRange> {
   const fields = type.fields();
   const key = fields.find(({ isKey }) => isKey);
   if (key) {
-    yield [
-      message[key.property] as KeyString,
-      (message['rangeEnd'] as KeyString | undefined) ?? '',
-    ];
+    const { rangeEnd = '' } = message as Partial<KeyRange>;
+    yield { key: readField(message, key) as KeyString, rangeEnd };
   }
   for (const field of fields) {
-    if (field.message) {
-      for (const nested of valuesOf(field, message)) {
-        yield* rangesIn(field.message, nested as Message);
-      }
+    if (!field.message) continue;
+    for (const nested of [readField(message, field) ?? []].flat()) {
+      yield* rangesIn(field.message, nested);
     }
   }
 }
 
-function valuesOf({ property, oneof, isRepeated }: Field, message: Message): readonly unknown[] {
-  if (isRepeated) return message[property] as readonly unknown[];
-  if (oneof === undefined) return message[property] === undefined ? [] : [message[property]];
-  const set = message[oneof] as { readonly case: string; readonly value: unknown } | undefined;
-  return set?.case === property ? [set.value] : [];
-}
-
-function shown(
+function showField(
   type: MessageType<unknown>,
-  message: Message,
+  message: unknown,
   [property, ...rest]: readonly string[],
 ): string | string[] {
   const field = type.fields().find((one) => one.property === property);
   if (!field) {
-    throw new TypeError(
-      `${type.name} has no field ${property}, which the option log of its method names`,
-    );
+    throw new TypeError(`the option log names ${property}, which is not a field of ${type.name}`);
   }
-  const value = message[field.property];
-  if (field.message) return value === undefined ? '' : shown(field.message, value as Message, rest);
-  const values = field.enumType?.values;
-  if (values) return Object.keys(values).find((name) => values[name] === value) ?? String(value);
+  const value = readField(message, field);
+  if (field.message) return value === undefined ? '' : showField(field.message, value, rest);
+  if (field.enumType) return findEnumName(field.enumType, value) ?? String(value);
   if (field.isRepeated) return (value as readonly string[]).slice(0, MAX_SHOWN).map(shortText);
   return typeof value === 'bigint' ? formatId(value) : shortText(String(value));
 }

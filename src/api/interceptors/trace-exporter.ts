@@ -4,7 +4,7 @@ import { grpcTargetOf } from '../../client/grpc-resolver.js';
 import { FLUSH_TRACES_MS } from '../../lib/limits.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { ExportTraceServiceRequest, type Span } from '../../rpc/generated/raftkv.otlp.js';
-import { attributesOf } from './tracing.js';
+import { toAttributes } from './tracing.js';
 
 const EXPORT = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
 
@@ -61,31 +61,18 @@ export class TraceExporter {
   }
 
   /** Spans that cannot be sent are lost. */
-  #export(spans: readonly Span[]): Promise<void> {
-    const resourceSpans = [
-      { resource: { attributes: attributesOf(this.resource) }, scopeSpans: [{ spans }] },
-    ];
-    const request = ExportTraceServiceRequest.encode({ resourceSpans });
-    return new Promise((resolve) => {
-      this.#client.makeUnaryRequest(
-        EXPORT,
-        asIs,
-        asIs,
-        request,
-        { deadline: Date.now() + TIMEOUT_MS },
-        (error) => {
-          this.#sending = null;
-          const { address } = this;
-          if (error) {
-            this.#log.warn(
-              '',
-              { address, spans: spans.length, reason: error.message },
-              'failed to send traces',
-            );
-          }
-          resolve();
-        },
-      );
+  async #export(spans: readonly Span[]): Promise<void> {
+    const resource = { attributes: toAttributes(this.resource) };
+    const request = ExportTraceServiceRequest.encode({
+      resourceSpans: [{ resource, scopeSpans: [{ spans }] }],
     });
+    const deadline = Date.now() + TIMEOUT_MS;
+    const error = await new Promise<Error | null>((resolve) => {
+      this.#client.makeUnaryRequest(EXPORT, asIs, asIs, request, { deadline }, resolve);
+    });
+    this.#sending = null;
+    if (!error) return;
+    const fields = { address: this.address, spans: spans.length, reason: error.message };
+    this.#log.warn('', fields, 'failed to send traces');
   }
 }

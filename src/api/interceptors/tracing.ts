@@ -61,7 +61,7 @@ export class Tracing {
         startTimeUnixNano,
         endTimeUnixNano: unixNanoseconds(),
         events,
-        attributes: attributesOf({
+        attributes: toAttributes({
           'rpc.system.name': 'grpc',
           'rpc.method': name,
           'rpc.response.status_code': STATUS_NAMES.get(code) ?? String(code),
@@ -73,7 +73,7 @@ export class Tracing {
   }
 }
 
-export function attributesOf(values: Readonly<Record<string, string>>): Span['attributes'] {
+export function toAttributes(values: Readonly<Record<string, string>>): Span['attributes'] {
   return Object.entries(values).map(([key, value]) => ({
     key,
     value: { value: { case: 'stringValue', value } },

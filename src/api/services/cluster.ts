@@ -32,7 +32,7 @@ export function clusterService(
         return encoder.encode(0, encodeMembers(member.members()));
       }),
       unary(ClusterService.MemberAdd, logger, async ({ peerURLs: given, isLearner }, call) => {
-        const peerURLs = peerURLsOf(given);
+        const peerURLs = normalizePeerURLs(given);
         if (peerURLs === null) throw new StatusError(BAD_MEMBER_URLS);
         const id = addedMemberId(peerURLs, unixSeconds(), (taken) =>
           member.membership.isTaken(taken),
@@ -76,7 +76,7 @@ const HTTP = /^https?:\/\/(\[[^\]\s]*\]|[^\s/:?#@[\]]*):\d*$/i;
 const UNIX = /^unixs?:\/\//i;
 
 /** The URLs of a new member in etcd's form, sorted; null if etcd would reject them. */
-export function peerURLsOf(given: readonly string[]): readonly string[] | null {
+export function normalizePeerURLs(given: readonly string[]): readonly string[] | null {
   const urls = given.map((url) => url.trim());
   if (urls.length === 0 || !urls.every((url) => HTTP.test(url) || UNIX.test(url))) return null;
   return urls.map((url) => url.replace(/^[a-z]+/i, (scheme) => scheme.toLowerCase())).sort();

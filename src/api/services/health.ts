@@ -1,4 +1,3 @@
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import {
   HealthCheckRequest,
@@ -41,7 +40,7 @@ export function healthService(logger: Logger): ServingState {
         if (isKnown) watchers.add(stream);
       } catch (thrown) {
         watchers.delete(stream);
-        stream.end(statusOf(asError(thrown), logger));
+        stream.end(statusOf(thrown, logger));
       }
     },
     // The watch continues after the client has half-closed.

@@ -6,7 +6,6 @@ import {
   checkTxn,
 } from '../../kv/checks.js';
 import { CommandKind } from '../../kv/commands.js';
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Done, KvResult, MemberApi } from '../../member/api.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
@@ -64,7 +63,7 @@ export function kvService(
         request = type.decode(encoded);
         check(request);
       } catch (thrown) {
-        reply(statusOf(asError(thrown), logger));
+        reply(statusOf(thrown, logger));
         return;
       }
       // If the deadline passed while the request was queued, the request must not be executed.

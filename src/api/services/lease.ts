@@ -1,4 +1,3 @@
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { MemberApi } from '../../member/api.js';
 import {
@@ -123,7 +122,7 @@ export function keepAliveStream(
         sendReady();
       },
       (thrown: unknown) => {
-        if (!isOver) end(statusOf(asError(thrown), logger));
+        if (!isOver) end(statusOf(thrown, logger));
       },
     );
   };
@@ -143,7 +142,7 @@ export function keepAliveStream(
       try {
         id = LeaseKeepAliveRequest.decode(message).ID;
       } catch (thrown) {
-        end(statusOf(asError(thrown), logger));
+        end(statusOf(thrown, logger));
         return;
       }
       renew(id);

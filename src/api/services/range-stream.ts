@@ -3,9 +3,9 @@ import { hasFilters } from '../../kv/range.js';
 import { encodeRangeBody } from '../../kv/wire/responses.js';
 import type { Logger } from '../../lib/logger.js';
 import { type KvResult, type MemberApi, promised } from '../../member/api.js';
-import type { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
 import {
   KVService,
+  type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
   RangeResponse,
@@ -51,20 +51,21 @@ export function rangeStreamHandler(
         );
         if (part === null) return;
         revision ||= part.revision;
-        const at = request.revision > 0 ? request.revision : revision;
         count += part.count;
         const { nextKey } = part;
-        const isLast = nextKey === null || (request.limit > 0 && count === request.limit);
-        if (!isLast) {
+        let left = 0;
+        if (nextKey !== null) {
           const limit = request.limit > 0 ? request.limit - count : 0;
+          const at = request.revision > 0 ? request.revision : revision;
           next = { ...request, key: nextKey, limit, serializable: true, revision: at };
-          if (part.count > 0 && !(await send(encodeResponse(part.kvs)))) return;
-          continue;
+          const isLimitReached = request.limit > 0 && limit === 0;
+          if (!isLimitReached) {
+            if (part.count > 0 && !(await send(encodeResponse(part.kvs)))) return;
+            continue;
+          }
+          const { body } = await range(member, { ...next, countOnly: true }, call);
+          left = RangeResponse.decode(body).count;
         }
-        const left =
-          nextKey === null
-            ? 0
-            : await countFrom(member, { ...next, key: nextKey, revision: at }, call);
         const end = encodeRangeBody([], left > 0, count + left);
         await send(encodeResponse(encoder.encode(revision, Buffer.concat([part.kvs, end]))));
         return;
@@ -96,19 +97,6 @@ function unsupported(what: string): StatusError {
 
 function range(member: MemberApi, request: RangeRequest, call: CallContext): Promise<KvResult> {
   return promised((done) => member.range(request, call, done));
-}
-
-async function countFrom(
-  member: MemberApi,
-  request: RangeRequest,
-  call: CallContext,
-): Promise<number> {
-  const { body } = await range(
-    member,
-    { ...request, serializable: true, countOnly: true, limit: 0 },
-    call,
-  );
-  return RangeResponse.decode(body).count;
 }
 
 /** RangeStreamResponse, whose only field is a RangeResponse. */

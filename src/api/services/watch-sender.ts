@@ -1,7 +1,6 @@
 import { SMALL_RESPONSE_BYTES } from '../../admission/memory-budget.js';
 import { encodeWatchNotice, type WatchNotice } from '../../kv/wire/watch.js';
 import { Condition } from '../../lib/condition.js';
-import { asError } from '../../lib/errors.js';
 import type { KeyChange, Watch } from '../../member/api.js';
 import type { CallStatus, ServerStream } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
@@ -16,13 +15,13 @@ const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 /** Clients reconnect after this status and resume their watches. */
 const UNREAD: CallStatus = etcd(
   Status.UNAVAILABLE,
-  'the client does not read the answers to its watch requests',
+  'the client does not read the responses to its watch requests',
 );
 
 /** The limit, per stream, on replies to watch requests that the client has not read. */
-export const MAX_UNREAD_ANSWER_BYTES = 2 * 1024 * 1024;
+export const MAX_UNREAD_NOTICE_BYTES = 2 * 1024 * 1024;
 /** The overhead that is counted for each unread reply, in addition to its bytes. */
-const UNREAD_ANSWER_BYTES = 200;
+const UNREAD_NOTICE_BYTES = 200;
 
 /** What the senders of all streams share. */
 export interface SenderContext {
@@ -36,7 +35,7 @@ export interface SentWatch extends EventStyle {
   readonly source: Watch;
   hadEvents: boolean;
   cancel(reason: string): void;
-  onFailed(error: Error): void;
+  onFailed(error: unknown): void;
 }
 
 /**
@@ -51,7 +50,7 @@ interface Transfer {
   /** All parts have been collected and are waiting to be joined. */
   isComplete: boolean;
   /** Replies to watch requests. They are held back until the transfer ends. */
-  readonly answers: Buffer[];
+  readonly notices: Buffer[];
 }
 
 /** Sends the responses of one watch stream, as fast as the client reads them. */
@@ -66,7 +65,7 @@ export class WatchSender {
    * requests are still sent, up to a limit.
    */
   #isBlocked = false;
-  #unreadAnswerBytes = 0;
+  #unreadNoticeBytes = 0;
   #transfer: Transfer | null = null;
   /** Notified when there may be room again, and when a transfer has ended. */
   readonly #changed = new Condition();
@@ -118,19 +117,19 @@ export class WatchSender {
   }
 
   /** Sends a response without events. If a transfer is in progress, the response follows it. */
-  answer(watchId: bigint, notice: WatchNotice, revision: number): void {
+  sendNotice(watchId: bigint, notice: WatchNotice, revision: number): void {
     if (this.isClosed) return;
     const response = this.context.encoder.encode(revision, encodeWatchNotice(watchId, notice));
-    if (this.isBusy) this.#unreadAnswerBytes += response.length + UNREAD_ANSWER_BYTES;
-    if (this.#unreadAnswerBytes > MAX_UNREAD_ANSWER_BYTES) this.end(UNREAD);
+    if (this.isBusy) this.#unreadNoticeBytes += response.length + UNREAD_NOTICE_BYTES;
+    if (this.#unreadNoticeBytes > MAX_UNREAD_NOTICE_BYTES) this.end(UNREAD);
     else if (this.#transfer === null) this.#send(response);
-    else this.#transfer.answers.push(response);
+    else this.#transfer.notices.push(response);
   }
 
   /** Sends the last response of a watch. Clients discard the fragments of a watch that ends. */
-  answerLast(watch: SentWatch, notice: WatchNotice, revision: number): void {
+  sendLastNotice(watch: SentWatch, notice: WatchNotice, revision: number): void {
     this.#waiting.delete(watch);
-    this.answer(watch.watchId, notice, revision);
+    this.sendNotice(watch.watchId, notice, revision);
     if (this.#transfer?.watch === watch) this.#endTransfer();
   }
 
@@ -169,7 +168,7 @@ export class WatchSender {
       parts: [],
       bytes: 0,
       isComplete: false,
-      answers: [],
+      notices: [],
     });
     if (watch.fragment) {
       for (const fragment of fragments) this.#send(fragment);
@@ -182,7 +181,7 @@ export class WatchSender {
     if (transfer.bytes > MAX_WHOLE_RESPONSE_BYTES) {
       watch.cancel(
         `etcdserver: the events of revision ${revision} have more than ` +
-          `${MAX_WHOLE_RESPONSE_BYTES} bytes, watch with the option fragment`,
+          `${MAX_WHOLE_RESPONSE_BYTES} bytes; create the watch with the fragment option`,
       );
     } else if (!isPartial) {
       this.#sendWhole(transfer, revision);
@@ -215,7 +214,7 @@ export class WatchSender {
         this.#send(joined);
         this.#endTransfer();
       },
-      fail: (thrown) => transfer.watch.onFailed(asError(thrown)),
+      fail: (thrown) => transfer.watch.onFailed(thrown),
     };
     this.context.whole.add(response);
   }
@@ -231,11 +230,11 @@ export class WatchSender {
   }
 
   #endTransfer(): void {
-    const answers = this.#transfer?.answers ?? [];
+    const notices = this.#transfer?.notices ?? [];
     this.#transfer = null;
     this.#changed.notifyAll();
-    for (const answer of answers) this.#send(answer);
-    if (!this.#isBlocked) this.#unreadAnswerBytes = 0;
+    for (const notice of notices) this.#send(notice);
+    if (!this.#isBlocked) this.#unreadNoticeBytes = 0;
     this.#resumeWaiting();
   }
 
@@ -246,7 +245,7 @@ export class WatchSender {
   #onDrain(): void {
     this.#isBlocked = false;
     this.#changed.notifyAll();
-    if (this.#transfer === null) this.#unreadAnswerBytes = 0;
+    if (this.#transfer === null) this.#unreadNoticeBytes = 0;
     this.#resumeWaiting();
   }
 

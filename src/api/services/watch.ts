@@ -3,7 +3,6 @@ import { asOfNow, type Credentials } from '../../kv/auth/permissions.js';
 import { KvError } from '../../kv/errors.js';
 import { FROM_KEY, type KeyRange } from '../../kv/key.js';
 import { type Clock, every } from '../../lib/clock.js';
-import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Random } from '../../lib/random.js';
 import { SeededMap } from '../../lib/seeded-map.js';
@@ -76,7 +75,7 @@ const REFUSALS = {
   emptyRange: 'mvcc: watcher range is empty',
   duplicateId: 'mvcc: duplicate watch ID provided on the WatchStream',
   compacted: EtcdError.compacted,
-  memory: 'etcdserver: too many watches, the memory for clients is short',
+  memory: 'etcdserver: too many watches, the memory for clients is exhausted',
 } as const;
 
 /** What a stream needs of its service. */
@@ -120,7 +119,7 @@ export class WatchStream implements StreamListener {
       else if (request?.case === 'cancelRequest') this.#cancel(request.value.watchId);
       else if (request?.case === 'progressRequest') this.#reportProgress();
     } catch (thrown) {
-      this.fail(asError(thrown));
+      this.fail(thrown);
     }
   }
 
@@ -131,14 +130,14 @@ export class WatchStream implements StreamListener {
     this.#close();
   }
 
-  fail(error: Error): void {
+  fail(error: unknown): void {
     this.#end(statusOf(error, this.context.logger));
   }
 
   sendCompacted(watch: Subscription, compactRevision: number): void {
     this.#activeCount--;
     this.#unchecked.delete(watch);
-    this.sender.answerLast(watch, { canceled: true, compactRevision }, 0);
+    this.sender.sendLastNotice(watch, { canceled: true, compactRevision }, 0);
   }
 
   #create(request: WatchCreateRequest): void {
@@ -150,8 +149,8 @@ export class WatchStream implements StreamListener {
       this.#refuse(REFUSALS.compacted, revision);
       return;
     }
-    const denial = this.call.denial ?? this.#denialOf(range, by);
-    const refusal = denial ? goText(denial) : this.#refusalOf(range, request.watchId);
+    const denial = this.call.denial ?? this.#checkPermission(range, by);
+    const refusal = denial ? goText(denial) : this.#findRefusal(range, request.watchId);
     if (refusal !== null) {
       if (denial) this.call.onDenied?.(denial, range);
       this.#refuse(refusal, revision);
@@ -180,18 +179,18 @@ export class WatchStream implements StreamListener {
     this.#unchecked.add(watch);
     this.#activeCount++;
     if (watch.progressNotify) this.#startProgress();
-    this.sender.answer(watch.watchId, { created: true }, revision);
+    this.sender.sendNotice(watch.watchId, { created: true }, revision);
     this.call.budget.charge(watch.sizeBytes);
   }
 
-  #refusalOf({ key, rangeEnd }: KeyRange, watchId: bigint): string | null {
+  #findRefusal({ key, rangeEnd }: KeyRange, watchId: bigint): string | null {
     if (rangeEnd !== '' && rangeEnd !== FROM_KEY && rangeEnd <= key) return REFUSALS.emptyRange;
     if (watchId !== 0n && this.#watches.has(watchId)) return REFUSALS.duplicateId;
     return this.call.budget.mayGrow ? null : REFUSALS.memory;
   }
 
   /** Returns the error status if the caller may not read the range, and null otherwise. */
-  #denialOf(range: KeyRange, by: Credentials | null): CallStatus | null {
+  #checkPermission(range: KeyRange, by: Credentials | null): CallStatus | null {
     const { member, logger } = this.context;
     try {
       member.auth.permissionsOf(by)?.checkRead(range);
@@ -206,7 +205,7 @@ export class WatchStream implements StreamListener {
   #onAuthChanged(): void {
     if (!this.context.member.auth.view.isEnabled) return;
     for (const watch of [...this.#watches.values()]) {
-      const denial = watch.isCompacted ? null : this.#denialOf(watch.range, watch.by);
+      const denial = watch.isCompacted ? null : this.#checkPermission(watch.range, watch.by);
       if (denial === null) continue;
       this.call.onDenied?.(denial, watch.range);
       this.cancelWith(watch, goText(denial));
@@ -214,7 +213,7 @@ export class WatchStream implements StreamListener {
   }
 
   #refuse(cancelReason: string, revision: number): void {
-    this.sender.answer(NO_WATCH, { created: true, canceled: true, cancelReason }, revision);
+    this.sender.sendNotice(NO_WATCH, { created: true, canceled: true, cancelReason }, revision);
   }
 
   /** The id that the client has chosen, or the next free one. */
@@ -235,7 +234,11 @@ export class WatchStream implements StreamListener {
     this.call.budget.charge(-watch.sizeBytes);
     this.#unchecked.delete(watch);
     if (!watch.isCompacted) this.#activeCount--;
-    this.sender.answerLast(watch, { canceled: true, cancelReason }, this.context.member.revision);
+    this.sender.sendLastNotice(
+      watch,
+      { canceled: true, cancelReason },
+      this.context.member.revision,
+    );
   }
 
   /**
@@ -256,7 +259,7 @@ export class WatchStream implements StreamListener {
       if (!watch.source.isCaughtUp) return;
       this.#unchecked.delete(watch);
     }
-    this.sender.answer(NO_WATCH, {}, revision);
+    this.sender.sendNotice(NO_WATCH, {}, revision);
   }
 
   #startProgress(): void {
@@ -270,7 +273,7 @@ export class WatchStream implements StreamListener {
       if (!watch.progressNotify) continue;
       const isDue = !watch.hadEvents && watch.source.isCaughtUp && !this.sender.isBusy;
       watch.hadEvents = false;
-      if (isDue) this.sender.answer(watch.watchId, {}, this.context.member.revision);
+      if (isDue) this.sender.sendNotice(watch.watchId, {}, this.context.member.revision);
     }
   }
 
@@ -347,7 +350,7 @@ class Subscription implements WatchListener, SentWatch {
     this.stream.cancelWith(this, reason);
   }
 
-  onFailed(error: Error): void {
+  onFailed(error: unknown): void {
     this.stream.fail(error);
   }
 

@@ -1,8 +1,8 @@
+import { crc32 } from 'node:zlib';
 import { type StateRecord, stateWrite } from '../../kv/load.js';
 import { encodeMemberKey, encodeMemberRecord, type MemberRecord } from '../../kv/members.js';
 import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { beginTimeline } from '../../kv/timeline.js';
-import { crc32 } from '../../lib/crc32.js';
 import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY, inBatches } from '../format/reader.js';

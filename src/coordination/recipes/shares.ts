@@ -1,4 +1,4 @@
-import { crc32 } from '../../lib/crc32.js';
+import { crc32 } from 'node:zlib';
 import { groupBy } from '../../lib/group-by.js';
 
 /*

@@ -265,14 +265,14 @@ function startTransfer(raft: Raft, peer: MemberId, progress: Progress): void {
 
 function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void {
   const matched = args.prevLogIndex + args.entries.length;
-  const isNews = matched > progress.matchIndex;
+  const hasAdvanced = matched > progress.matchIndex;
   progress.raiseMatch(matched);
   progress.trackCatchUp(raft.commitIndex);
-  if (isNews || matched === raft.log.lastIndex) progress.advancedAt = progress.lastAckAt;
+  if (hasAdvanced || matched === raft.log.lastIndex) progress.advancedAt = progress.lastAckAt;
   if (progress.mode === 'probe' && args.entries.length > 0) progress.mode = 'replicate';
-  if (!isNews) return;
+  if (!hasAdvanced) return;
   raft.advanceCommitIndex();
-  if (raft.transfer.underWay || !progress.knowsCommitIndex(raft.commitIndex)) raft.scheduleTurn();
+  if (raft.transfer.active || !progress.knowsCommitIndex(raft.commitIndex)) raft.scheduleTurn();
 }
 
 /**
@@ -344,7 +344,7 @@ export async function answerAppendEntries(
   }
   if (raft.guard(() => hasDivergedFrom(raft, args)) !== false) {
     await raft.disk.untilHardStateSaved();
-    return { ...rejection(raft, 0, 0), hasDiverged: true };
+    return { ...rejection(raft), hasDiverged: true };
   }
   checkLeader(raft, args.term, args.leaderId);
   if (wouldAppend(raft, args)) checkNewEntries(raft, args);
@@ -372,31 +372,22 @@ function wouldAppend(raft: Raft, args: AppendEntriesArgs): boolean {
   );
 }
 
-/**
- * Implements the AppendEntries box of Figure 2. Returns null to send no reply. `saved` settles when
- * the reply may be sent.
- */
-export function handleAppendEntries(
-  raft: Raft,
-  args: AppendEntriesArgs,
-): { readonly reply: AppendEntriesReply; readonly saved: Promise<void> | null } | null {
-  if (args.term < raft.currentTerm) {
-    return { reply: rejection(raft, 0, 0), saved: raft.disk.untilHardStateSaved() };
-  }
+interface Decision {
+  readonly reply: AppendEntriesReply;
+  /** Settles when the reply may be sent. */
+  readonly saved: Promise<void> | null;
+}
+
+/** Implements the AppendEntries box of Figure 2. Returns null to send no reply. */
+export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decision | null {
+  if (args.term < raft.currentTerm) return reject(raft, 0, 0);
   raft.followLeader(args.term, args.leaderId);
   if (raft.pendingInstall) return handleWhileInstalling(raft, args);
 
   // A member that has just joined needs the state machine's data and the configuration first.
-  if (raft.isAwaitingFirstSnapshot) {
-    return { reply: rejection(raft, 0, 0, true), saved: raft.disk.untilHardStateSaved() };
-  }
+  if (raft.isAwaitingFirstSnapshot) return reject(raft, 0, 0, true);
   const mismatch = findMismatch(raft, args);
-  if (mismatch) {
-    return {
-      reply: rejection(raft, mismatch.index, mismatch.term),
-      saved: raft.disk.untilHardStateSaved(),
-    };
-  }
+  if (mismatch) return reject(raft, mismatch.index, mismatch.term);
   appendNew(raft, args.entries);
   const matching = args.prevLogIndex + args.entries.length;
   raft.disk.saveLog(); // begins before the applier wakes up, because the leader waits for it
@@ -425,28 +416,29 @@ export function handleAppendEntries(
  * The log is about to be replaced, so entries are ignored. Heartbeats get a reply, which the
  * leader's quorum check needs.
  */
-function handleWhileInstalling(
-  raft: Raft,
-  args: AppendEntriesArgs,
-): { readonly reply: AppendEntriesReply; readonly saved: Promise<void> | null } | null {
+function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | null {
   if (args.entries.length > 0) return null;
   // These hints tell the leader that no acknowledged entry was lost.
-  const reply = rejection(raft, args.prevLogIndex, args.prevLogTerm);
-  return { reply, saved: raft.disk.untilHardStateSaved() };
+  return reject(raft, args.prevLogIndex, args.prevLogTerm);
 }
 
-function rejection(
+function reject(
   raft: Raft,
   hintIndex: LogIndex,
   hintTerm: number,
   needsSnapshot = false,
-): AppendEntriesReply {
+): Decision {
+  const reply = { ...rejection(raft), hintIndex, hintTerm, needsSnapshot };
+  return { reply, saved: raft.disk.untilHardStateSaved() };
+}
+
+function rejection(raft: Raft): AppendEntriesReply {
   return {
     term: raft.currentTerm,
     success: false,
-    hintIndex,
-    hintTerm,
-    needsSnapshot,
+    hintIndex: 0,
+    hintTerm: 0,
+    needsSnapshot: false,
     isWatched: false,
     hasFollowerCommit: false,
     hasDiverged: false,

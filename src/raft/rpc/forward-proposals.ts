@@ -61,7 +61,7 @@ async function forwardProposalsTo(
 
 /** The proposal was certainly not appended, so it may be sent again. */
 function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
-  raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
+  raft.waiting.backoffUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   raft.waiting.addProposal(proposal);
   if (raft.stopped) raft.waiting.failAll();
 }

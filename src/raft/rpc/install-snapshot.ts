@@ -1,7 +1,7 @@
 import { formatId } from '../../lib/ids.js';
 import { findDivergence, rejectsLeader } from '../divergence.js';
 import { SnapshotExpiredError, StorageError } from '../errors.js';
-import { IncomingTransfer } from '../incoming-snapshot.js';
+import type { IncomingTransfer } from '../incoming-snapshot.js';
 import { isHigherTermOfRemovedPeer, type Progress } from '../leader-state.js';
 import type {
   InstallSnapshotArgs,
@@ -155,8 +155,8 @@ export async function answerInstallSnapshot(
   const decided = raft.guard(() => handleInstallSnapshot(raft, args));
   if (decided === undefined || decided === 'ignore') return null;
   if (decided === 'write') {
-    raft.chunkUnderWay = writeChunk(raft, args);
-    await raft.chunkUnderWay;
+    raft.chunkWrite = writeChunk(raft, args);
+    await raft.chunkWrite;
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
@@ -242,10 +242,8 @@ export function discardNeedlessTransfer(raft: Raft): void {
   }
   raft.incomingTransfer = null;
   raft.isReceivingSnapshot = true;
-  raft.chunkUnderWay = transfer.incoming
-    .abandon()
-    .finally(() => (raft.isReceivingSnapshot = false));
-  raft.spawn(() => raft.chunkUnderWay);
+  raft.chunkWrite = transfer.incoming.abandon().finally(() => (raft.isReceivingSnapshot = false));
+  raft.spawn(() => raft.chunkWrite);
 }
 
 /**
@@ -253,7 +251,7 @@ export function discardNeedlessTransfer(raft: Raft): void {
  * snapshot.
  */
 export async function abandonTransfer(raft: Raft): Promise<void> {
-  await raft.chunkUnderWay.catch(() => undefined); // answerInstallSnapshot handles the failure
+  await raft.chunkWrite.catch(() => undefined); // answerInstallSnapshot handles the failure
   const transfer = raft.incomingTransfer;
   raft.incomingTransfer = null;
   if (transfer) await transfer.incoming.abandon();
@@ -315,7 +313,8 @@ async function transferFor(
     { index: args.snapshot.index, leaderId: formatId(args.leaderId) },
     'receiving snapshot',
   );
-  raft.incomingTransfer = new IncomingTransfer(args.transferId, args.term, args.snapshot, incoming);
+  const { transferId, term, snapshot: marker } = args;
+  raft.incomingTransfer = { transferId, term, marker, incoming, expectedOffset: 0 };
   return raft.incomingTransfer;
 }
 

@@ -11,7 +11,7 @@ import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entr
  */
 export function beginReadRound(raft: Raft): void {
   // Check the open rounds again, because a member whose reply was missing may have been removed.
-  if (raft.readRounds.areUnderWay) raft.readRounds.confirm(confirmedRound(raft));
+  if (raft.readRounds.areInFlight) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
   const reads = raft.waiting.takeReads(MAX_READS_PER_ROUND);
   if (reads.length === 0) return;
@@ -68,7 +68,7 @@ async function readIndexFrom(
   for (const read of reads) raft.waiting.addRead(read);
   // If the term has changed, ask the new leader at once. Otherwise back off.
   if (raft.currentTerm > args.term) raft.scheduleTurn();
-  else raft.waiting.pausedUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
+  else raft.waiting.backoffUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   if (raft.stopped) raft.waiting.failAll();
 }
 

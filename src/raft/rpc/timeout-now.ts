@@ -1,6 +1,6 @@
 import { formatId } from '../../lib/ids.js';
 import { TransferError } from '../errors.js';
-import { healthOf } from '../health.js';
+import { judgeHealth } from '../health.js';
 import type { Progress } from '../leader-state.js';
 import type { MemberId, TimeoutNowArgs, TimeoutNowReply } from '../messages.js';
 import type { Raft } from '../raft.js';
@@ -18,14 +18,14 @@ export function transferLeadership(
   if (raft.role !== 'leader' || raft.stopped) {
     settle(new TransferError('this member is not the leader'));
   } else if (target === null) {
-    settle(new TransferError('there is no other member to lead'));
+    settle(new TransferError('no other voter can become leader'));
   } else if (target === raft.id) {
     settle(null);
   } else if (!raft.configuration.voters.includes(target)) {
     settle(new TransferError(`member ${formatId(target)} is not a voter of this cluster`));
   } else if (raft.progress.get(target)?.needsSnapshot) {
     settle(
-      new TransferError(`the data of member ${formatId(target)} are damaged, and being replaced`),
+      new TransferError(`the data of member ${formatId(target)} is damaged and is being replaced`),
     );
   } else {
     raft.transfer.begin(target, raft.ports.clock.now() + raft.options.electionTimeoutMs, settle);
@@ -65,10 +65,10 @@ function isBetter(a: Progress, b: Progress): boolean {
  */
 export function transferToBestPeer(
   raft: Raft,
-  reason: 'its disk does not respond' | 'its data are damaged',
+  reason: 'its disk does not respond' | 'its data is damaged',
 ): void {
   const target = bestSuccessor(raft);
-  if (raft.transfer.underWay || target === null || !healthOf(raft, target).isHealthy) return;
+  if (raft.transfer.active || target === null || !judgeHealth(raft, target).isHealthy) return;
   raft.ports.logger.warn(
     { term: raft.currentTerm, peer: formatId(target) },
     `transferring leadership, ${reason}`,
@@ -85,11 +85,11 @@ export function transferToBestPeer(
 
 /** Sends TimeoutNow when the target has the whole log. */
 export function continueTransfer(raft: Raft): void {
-  const { underWay } = raft.transfer;
-  if (!underWay || underWay.isTimeoutNowSent) return;
-  if (raft.progress.get(underWay.target)?.matchIndex !== raft.log.lastIndex) return;
-  underWay.isTimeoutNowSent = true;
-  sendTimeoutNow(raft, underWay.target);
+  const { active } = raft.transfer;
+  if (!active || active.isTimeoutNowSent) return;
+  if (raft.progress.get(active.target)?.matchIndex !== raft.log.lastIndex) return;
+  active.isTimeoutNowSent = true;
+  sendTimeoutNow(raft, active.target);
 }
 
 /**

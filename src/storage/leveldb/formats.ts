@@ -106,11 +106,11 @@ export function isWellFormedTable(table: Buffer, bounds: TableBounds): boolean {
     readHandle(footer); // skips the handle of the filters
     let expectedOffset = 0;
     let last: Buffer | null = null;
-    for (const { value } of entriesOf(table, readHandle(footer))) {
+    for (const { value } of readBlock(table, readHandle(footer))) {
       const handle = readHandle(new Cursor(value));
       if (handle.offset !== expectedOffset) return false;
       expectedOffset += handle.size + TRAILER_BYTES;
-      for (const { key } of entriesOf(table, handle)) {
+      for (const { key } of readBlock(table, handle)) {
         if (last ? !isBefore(last, key) : isBefore(key, bounds.first)) return false;
         last = key;
       }
@@ -145,7 +145,7 @@ function readHandle(cursor: Cursor): BlockHandle {
  *
  * @throws RangeError if the block is malformed
  */
-function* entriesOf(
+function* readBlock(
   table: Buffer,
   { offset, size }: BlockHandle,
 ): Iterable<{ readonly key: Buffer; readonly value: Buffer }> {

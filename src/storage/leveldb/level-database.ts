@@ -42,7 +42,6 @@ const CLOCK_TICK_MS = 20;
  * (docs/decisions/0003).
  */
 export class LevelDatabase implements Database {
-  readonly #location: string;
   /** Settles when all writes have ended. Null if no write is in flight. */
   #lastWrite: Promise<void> | null = null;
   #failure: Error | null = null;
@@ -59,15 +58,13 @@ export class LevelDatabase implements Database {
     private readonly isSynced = true,
     private readonly preallocation: Preallocation | null = null,
     private readonly onWritten?: (bytes: number) => void,
-  ) {
-    this.#location = level.location;
-  }
+  ) {}
 
   get(key: Buffer): Buffer | undefined {
     try {
       return this.level.getSync(key);
     } catch (thrown) {
-      throw storageFailure(this.#location, 'read', thrown);
+      throw storageFailure(this.level.location, 'read', thrown);
     }
   }
 
@@ -96,7 +93,7 @@ export class LevelDatabase implements Database {
     try {
       return await this.level.approximateSize(gte, lt);
     } catch (thrown) {
-      throw storageFailure(this.#location, 'read', thrown);
+      throw storageFailure(this.level.location, 'read', thrown);
     }
   }
 
@@ -135,7 +132,7 @@ export class LevelDatabase implements Database {
     try {
       await this.level.compactRange(first, last);
     } catch (thrown) {
-      throw storageFailure(this.#location, 'compacted', thrown);
+      throw storageFailure(this.level.location, 'compacted', thrown);
     }
   }
 
@@ -152,11 +149,11 @@ export class LevelDatabase implements Database {
       if (!this.isSynced) return;
       // LevelDB does not sync the name of a new write-ahead log. The modification time of the
       // directory shows that there is a new file.
-      const changeMs = statSync(this.#location).mtimeMs;
+      const changeMs = statSync(this.level.location).mtimeMs;
       if (changeMs !== this.#syncedChangeMs) await this.#syncNames(changeMs);
       this.syncSeconds.observe((performance.now() - begunAt) / 1000);
     } catch (thrown) {
-      this.#failure = storageFailure(this.#location, 'written', thrown);
+      this.#failure = storageFailure(this.level.location, 'written', thrown);
       throw this.#failure;
     }
   }
@@ -185,7 +182,7 @@ export class LevelDatabase implements Database {
   async #syncNames(changeMs: number): Promise<void> {
     // If the change is too recent to trust its modification time, the next write syncs again.
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
-    await syncFile(this.#location);
+    await syncFile(this.level.location);
   }
 }
 

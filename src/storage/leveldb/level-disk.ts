@@ -10,7 +10,7 @@ import { lockDirectory } from './directory-lock.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
 import { withNewestManifest } from './manifest.js';
 import { Preallocation } from './preallocation.js';
-import { isWriteAheadLog, unreadableEndOf } from './write-ahead-log.js';
+import { isWriteAheadLog, findUnreadableEnd } from './write-ahead-log.js';
 
 const MIB = 1024 * 1024;
 
@@ -170,7 +170,7 @@ export class LevelDisk implements Disk {
       for (const file of await readdir(location)) {
         if (!isWriteAheadLog(file)) continue;
         const path = join(location, file);
-        const end = unreadableEndOf(path, await readFile(path));
+        const end = findUnreadableEnd(path, await readFile(path));
         if (end) ends.push(end);
       }
     } catch (thrown) {

@@ -14,9 +14,11 @@ import { isWellFormedTable, usedFiles } from './formats.js';
  */
 export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
   const names = await namesIn(location);
-  const numberOf = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
+  const manifestNumber = (name: string) => Number(/^MANIFEST-(\d+)$/.exec(name)?.[1] ?? 0);
   let failure: unknown = new DamageError(location, 'the database or its MANIFEST is missing');
-  for (const manifest of names.filter(numberOf).sort((a, b) => numberOf(b) - numberOf(a))) {
+  for (const manifest of names
+    .filter(manifestNumber)
+    .sort((a, b) => manifestNumber(b) - manifestNumber(a))) {
     await assertWellFormedTables(location, manifest, names);
     await writeFile(join(location, 'CURRENT'), `${manifest}\n`);
     try {

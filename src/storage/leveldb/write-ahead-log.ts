@@ -29,7 +29,7 @@ export function isWriteAheadLog(fileName: string): boolean {
  * Returns null if the file consists of complete batches with correct checksums, followed only by
  * filler.
  */
-export function unreadableEndOf(path: string, content: Buffer): UnreadableEnd | null {
+export function findUnreadableEnd(path: string, content: Buffer): UnreadableEnd | null {
   const offset = readBatches(content).intactBytes;
   const rest = content.subarray(offset);
   if (rest.equals(Buffer.alloc(rest.length, FILLER))) return null;

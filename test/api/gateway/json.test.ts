@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { encodeJson, JsonError, jsonOf, parseJson } from '../../../src/api/gateway/json.js';
+import { encodeJson, JsonError, toJson, parseJson } from '../../../src/api/gateway/json.js';
 import { METHODS } from '../../../src/rpc/generated/methods.js';
 import type { Method } from '../../../src/rpc/service.js';
 import { protoMethods } from '../server.js';
@@ -12,7 +12,7 @@ const encode = (method: string, json: string) =>
 
 /** The JSON of the request that `json` represents, with its default names. */
 const converted = (method: string, json: string): string =>
-  [...jsonOf(methodAt(method).request, encode(method, json))].join('');
+  [...toJson(methodAt(method).request, encode(method, json))].join('');
 
 test('every method has a path in the JSON gateway, except Repair, RangeStream and those of gRPC', () => {
   const withoutPath = [...METHODS.values()].filter(
@@ -140,7 +140,7 @@ test('converts a large message in pieces, and answers others between them', asyn
   const range = { header: { revision: 7 }, kvs, more: true, count: 10_000 };
   const responses = [{ response_range: range }, { response_put: {} }, { response_range: { kvs } }];
   const reply = method.responseSerialize({ header: { revision: 7 }, succeeded: true, responses });
-  const pieces = [...jsonOf(methodAt('KV/Txn').response, reply)];
+  const pieces = [...toJson(methodAt('KV/Txn').response, reply)];
   assert.ok(pieces.every((piece) => piece.length < 100_000));
   const text = pieces.join('');
   const shown = kvs.map(({ key, version }) => ({

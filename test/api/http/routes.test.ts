@@ -49,7 +49,7 @@ for (const [state, path, status, text] of [
     'waits for its vote',
     '/readyz/non_learner',
     503,
-    '[-]non_learner failed: waiting for the vote that this member is due\n\n',
+    '[-]non_learner failed: waiting to be promoted to a voter\n\n',
   ],
   ['has no leader', '/health', 503, '{"health":"false","reason":"RAFT NO LEADER"}\n'],
   ['has no leader', '/health?serializable=true', 200, HEALTHY],

@@ -82,7 +82,7 @@ test('fails at the start and names the file when it cannot be written', async ()
     member: 'n1',
     logger: recordingLogger([]),
   };
-  const message = /such\.log: ENOENT.*; name a file that can be written$/;
+  const message = /such\.log: ENOENT.*; set --audit-log to a writable file$/;
   await assert.rejects(AuditLog.open(options), { code: 'AUDIT_BAD_FILE', message });
 });
 

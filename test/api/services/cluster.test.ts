@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { addedMemberId, peerURLsOf } from '../../../src/api/services/cluster.js';
+import { addedMemberId, normalizePeerURLs } from '../../../src/api/services/cluster.js';
 import { Status } from '../../../src/rpc/status.js';
 import { call, dial, failsWith, serve } from '../server.js';
 
@@ -26,7 +26,7 @@ test('rejects the same invalid peer URLs as etcd, before a proposal', async () =
   ]) {
     await assert.rejects(call(client, '/etcdserverpb.Cluster/MemberAdd', { peerURLs }), invalid);
   }
-  assert.deepEqual(peerURLsOf(['unix://x', 'HTTPS://[::1]:2 ', url]), [
+  assert.deepEqual(normalizePeerURLs(['unix://x', 'HTTPS://[::1]:2 ', url]), [
     url,
     'https://[::1]:2',
     'unix://x',

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { MEMBER } from '../../../src/admission/callers.js';
-import { MAX_UNREAD_ANSWER_BYTES } from '../../../src/api/services/watch-sender.js';
+import { MAX_UNREAD_NOTICE_BYTES } from '../../../src/api/services/watch-sender.js';
 import { TURN_CHANGES } from '../../../src/member/watches/catch-up.js';
 import { assertLongKeysDoNotCollide, assertNoSlower, collidingIds } from '../../lib/collisions.js';
 import { settle } from '../../manual-clock.js';
@@ -251,7 +251,7 @@ test('ends the stream with UNAVAILABLE when the client does not read the respons
     requests++;
   }
   assert.equal(stream.ended?.code, 14);
-  assert.ok(requests > 1000 && requests * 200 < 2 * MAX_UNREAD_ANSWER_BYTES);
+  assert.ok(requests > 1000 && requests * 200 < 2 * MAX_UNREAD_NOTICE_BYTES);
   stream.sent.length = 0;
   member.put('a');
   ask({ create_request: { key: Buffer.from('a') } });
@@ -456,7 +456,7 @@ test('cancels a watch without fragment if a revision is too large for one respon
   member.catchUp();
   assert.match(
     stream.lines().join(),
-    /^0 canceled .*revision 15 .*watch with the option fragment\) @15$/,
+    /^0 canceled .*revision 15 .*watch with the fragment option\) @15$/,
   );
 });
 

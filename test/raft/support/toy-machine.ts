@@ -1,4 +1,4 @@
-import { crc32 } from '../../../src/lib/crc32.js';
+import { crc32 } from 'node:zlib';
 import { InvariantError } from '../../../src/raft/errors.js';
 import type {
   Configuration,

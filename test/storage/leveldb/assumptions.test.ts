@@ -27,7 +27,7 @@ import {
   FILLER,
   findValues,
   readBatches,
-  unreadableEndOf,
+  findUnreadableEnd,
 } from '../../../src/storage/leveldb/write-ahead-log.js';
 import { needs } from '../../systems.js';
 import { flipped, temporaryDirectory } from '../fixtures.js';
@@ -107,7 +107,7 @@ test('2. each write is one batch of the write-ahead log when it resolves', async
     const content = readFileSync(pathOf('.log'));
     if (position === 0) assert.equal(content.length, 32 * KIB - 3);
     assert.equal(readBatches(content).batches.length, position + 1);
-    assert.equal(unreadableEndOf('', content), null);
+    assert.equal(findUnreadableEnd('', content), null);
   }
   const batches = Buffer.concat(readBatches(readFileSync(pathOf('.log'))).batches.flat());
   const found = Array.from(findValues(batches, Buffer.from('k'), KIB), String);
