@@ -158,7 +158,10 @@ test('a proxy gets only TLS for an https URL, and no error shows its password', 
   assert.ok(hello[0] === 0x16 && hello.includes('bucket.s3.us-east-1.amazonaws.com'));
   proxy.on('connect', (_request, socket) => socket.end('HTTP/1.1 407 No\r\n\r\n'));
   tunnel.destroy();
-  await assert.rejects(listing, /^(?!.*hidden).* through http.*refused the connection with 407/);
+  await assert.rejects(
+    listing,
+    /^(?!.*hidden).* through http.*refused the connection with status 407/,
+  );
 });
 
 test('the variables of AWS select the address, and errors do not show them', async (t) => {

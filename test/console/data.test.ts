@@ -216,8 +216,9 @@ test('the tree shows all keys and no others, however changes and responses inter
         answerWith((_path, body) => store.range(body));
         const tree = new KeyTree('', separator);
         const openAll = (): void => {
-          for (const { folder } of tree.rows.value)
+          for (const { folder } of tree.rows.value) {
             if (folder && !folder.isOpen) tree.toggle(folder);
+          }
         };
         const loadAll = (): void => {
           for (const row of tree.rows.value) if (row.isPlaceholder) void tree.loadMore(row.parent);

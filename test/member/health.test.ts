@@ -35,7 +35,7 @@ test('the first probe finds that an idle cluster cannot commit', async () => {
     const { status, text } = await get(host, '/readyz');
     assert.equal(status, 503);
     assert.match(text, /^\[-\]commit failed: a majority of the voters cannot store entries$/m);
-    assert.match((await get(host, '/health')).text, /"false","reason":"COMMIT ERROR:no majority/);
+    assert.match((await get(host, '/health')).text, /"false","reason":"COMMIT ERROR:a majority/);
     assert.equal((await get(host, '/livez')).status, 200);
   }
   assert.equal(sim.member(leader).meters().failureTolerance, -1);

@@ -136,7 +136,8 @@ export class Passwords {
     const cost = Number(digits);
     if (cost < MIN_COST || cost > MAX_COST) return this.#unknownHash;
     if (cost <= Math.max(this.cost, MAX_FOREIGN_COST)) return `$2a$${digits}$${rest}`;
-    const reason = `its bcrypt cost ${cost} is too high; set a new password or --bcrypt-cost=${cost}`;
+    const remedy = `set a new password, or use --bcrypt-cost=${cost}`;
+    const reason = `its bcrypt cost ${cost} is too high; ${remedy}`;
     this.logger.warn({ user: shortText(name), reason }, 'cannot verify the password of a user');
     return this.#unknownHash;
   }

@@ -16,7 +16,7 @@ import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { StatusError, statusOf } from '../errors.js';
 import { GatewayCall, sendFailure } from './call.js';
-import { encodeJson, toJson, parseJson, PIECE_BYTES } from './json.js';
+import { encodeJson, parseJson, PIECE_BYTES, toJson } from './json.js';
 
 export interface GatewayOptions {
   /** The services that clients can call. */

@@ -207,9 +207,12 @@ export function* toJson(type: MessageType<unknown>, bytes: Uint8Array): Generato
       others.push(bytes.subarray(start, reader.position));
       continue;
     }
-    if (field === last) yield ',';
-    else
-      yield `${last ? `${closingBracket(last)},` : '{'}"${field.name}":${field.isRepeated ? '[' : ''}`;
+    if (field === last) {
+      yield ',';
+    } else {
+      const opening = `"${field.name}":${field.isRepeated ? '[' : ''}`;
+      yield last ? `${closingBracket(last)},${opening}` : `{${opening}`;
+    }
     last = field;
     yield* toJson(field.message, reader.bytes());
   }

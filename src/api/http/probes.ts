@@ -75,8 +75,9 @@ export function probes(
   // Reads may work while the disks of a majority hang, because heartbeats confirm them.
   const commit: Check = async () => {
     const health = await member.recentHealth();
-    if (health && health.tolerance < 0)
+    if (health && health.tolerance < 0) {
       throw new Error('a majority of the voters cannot store entries');
+    }
   };
 
   /** etcd's checks come first, in etcd's order, followed by the checks that only raftkv has. */

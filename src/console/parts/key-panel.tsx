@@ -258,8 +258,9 @@ function Conflict({ mine, theirs, onKeepMine, onTakeTheirs }: ConflictProps) {
 function RenameAndDelete({ entry }: { readonly entry: KeyEntry }) {
   const rename = async ({ key = '' }: Fields): Promise<void> => {
     const { isSaved } = await renameKey(entry, parseKey(key));
-    if (!isSaved)
+    if (!isSaved) {
       throw new Error('The key has changed, or a key with the new name already exists.');
+    }
     setParameters({ key });
   };
   const remove = async (): Promise<void> => {

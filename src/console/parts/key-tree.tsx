@@ -258,7 +258,10 @@ function useLiveChanges(tree: KeyTree): boolean {
         if (rate.second !== second) rate = { second, changes: 0 };
         rate.changes += events.length;
         isTooBusy.current = rate.changes > MAX_CHANGES_PER_SECOND;
-        if (isTooBusy.current) return yield; // renders the notice
+        if (isTooBusy.current) {
+          yield; // renders the notice
+          return;
+        }
         tree.apply(events);
       }
     } catch (error) {

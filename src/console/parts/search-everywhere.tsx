@@ -1,7 +1,7 @@
 import { useEffect, useRef, useState } from 'preact/hooks';
 import { ALL_FOLLOWING, type Bytes, showKey, showKeyStart } from '../data/bytes.js';
 import { serving } from '../data/cluster.js';
-import { number } from '../data/format.js';
+import { count, number } from '../data/format.js';
 import { readRange } from '../data/keys.js';
 import { setParameters } from '../router.js';
 import { Failure } from './elements.js';
@@ -77,9 +77,7 @@ export function SearchEverywhere({ text, hasNoPrefixMatch }: SearchEverywherePro
             aria-label="Keys searched"
           />
           <p class="muted" aria-live="polite">
-            {number(progress.found.length)}
-            {progress.found.length === MAX_RESULTS && ' or more'} found in {number(progress.seen)}{' '}
-            of {number(progress.total)} keys
+            {describeProgress(progress)}
           </p>
           <ul class="results">
             {progress.found.map((key) => (
@@ -95,6 +93,11 @@ export function SearchEverywhere({ text, hasNoPrefixMatch }: SearchEverywherePro
       <Failure failure={failure} />
     </div>
   );
+}
+
+function describeProgress({ found, seen, total }: Progress): string {
+  const more = found.length === MAX_RESULTS ? ' or more' : '';
+  return `${found.length}${more} found in ${number(seen)} of ${count(total, 'key')}`;
 }
 
 async function* findAll(

@@ -10,7 +10,7 @@ import { lockDirectory } from './directory-lock.js';
 import { type BufferLevel, LevelDatabase, storageFailure } from './level-database.js';
 import { withNewestManifest } from './manifest.js';
 import { Preallocation } from './preallocation.js';
-import { isWriteAheadLog, findUnreadableEnd } from './write-ahead-log.js';
+import { findUnreadableEnd, isWriteAheadLog } from './write-ahead-log.js';
 
 const MIB = 1024 * 1024;
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { encodeJson, JsonError, toJson, parseJson } from '../../../src/api/gateway/json.js';
+import { encodeJson, JsonError, parseJson, toJson } from '../../../src/api/gateway/json.js';
 import { METHODS } from '../../../src/rpc/generated/methods.js';
 import type { Method } from '../../../src/rpc/service.js';
 import { protoMethods } from '../server.js';

@@ -25,9 +25,9 @@ import {
 } from '../../../src/storage/leveldb/level-database.js';
 import {
   FILLER,
+  findUnreadableEnd,
   findValues,
   readBatches,
-  findUnreadableEnd,
 } from '../../../src/storage/leveldb/write-ahead-log.js';
 import { needs } from '../../systems.js';
 import { flipped, temporaryDirectory } from '../fixtures.js';
