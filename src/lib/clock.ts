@@ -13,6 +13,8 @@ export interface Clock {
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
   /** Runs `task` once, after everything that is already due in this turn of the event loop. */
   defer(task: () => void): void;
+  /** The total time for which the event loop has been busy. Absent if work takes no time. */
+  busyMs?(): number;
 }
 
 /** The longest timer delay. Node's timers fire at once if the delay is longer. */
@@ -44,6 +46,10 @@ export class SystemClock implements Clock {
 
   defer(task: () => void): void {
     setImmediate(task);
+  }
+
+  busyMs(): number {
+    return performance.eventLoopUtilization().active;
   }
 }
 

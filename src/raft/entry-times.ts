@@ -1,7 +1,7 @@
 import type { LogIndex } from './messages.js';
 
 /** How many changes of an index are kept. */
-export const RECORDED_STEPS = 4096;
+const RECORDED_STEPS = 4096;
 
 /** Records when a log index, such as the commit index, reached each of its recent values. */
 class IndexHistory {

@@ -1,5 +1,4 @@
 import { hasQuorum } from './configuration.js';
-import { RECORDED_STEPS } from './entry-times.js';
 import type { LogIndex, MemberId } from './messages.js';
 import type { Raft } from './raft.js';
 
@@ -76,18 +75,6 @@ export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
     behindMs,
     storedIndex: progress.matchIndex,
   };
-}
-
-/**
- * Whether the disk of this leader has stalled while the others have committed entries without it.
- * If all members are slow, another leader would be no better.
- */
-export function lagsBehindMajority(raft: Raft): boolean {
-  if (judgeHealth(raft, raft.id).isHealthy) return false;
-  // The time of such an old commit may not be recorded any more.
-  if (raft.commitIndex - raft.disk.savedIndex >= RECORDED_STEPS) return true;
-  const committedAt = raft.entryTimes.committed.timeOf(raft.disk.savedIndex + 1);
-  return raft.ports.clock.now() - committedAt >= STALLED_AFTER * raft.options.electionTimeoutMs;
 }
 
 /**

@@ -1,6 +1,6 @@
 import { formatId } from '../lib/ids.js';
 import { compactIfDue } from './compaction.js';
-import { lagsBehindMajority, reachesQuorum } from './health.js';
+import { reachesQuorum, STALLED_AFTER } from './health.js';
 import { completeJointChange, dropRemovedPeers, stepDownIfRemoved } from './membership.js';
 import type { LogEntry, MemberId } from './messages.js';
 import { appendWaiting } from './proposals.js';
@@ -21,6 +21,13 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  * The three long-running loops of consensus, and the work at the end of a turn of the event loop.
  * Everything else runs in the task of one RPC (rpc/).
  */
+
+/**
+ * Most of the time in which the event loop is busy does not count as waiting for the disk, because
+ * a write needs turns of the event loop too. A throttled CPU is therefore not taken for a hung
+ * disk.
+ */
+const BUSY_DISCOUNT = 0.8;
 
 /**
  * Starts an election when no message from a leader has arrived within the election timeout, or when
@@ -97,15 +104,25 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
+  // How long the local disk has stored nothing while the others have committed without it. If all
+  // disks are slow, another leader would be no better.
+  let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();
+    const busyBefore = clock.busyMs?.() ?? 0;
+    const { savedIndex } = raft.disk;
+    const wasBehind = raft.commitIndex > savedIndex;
     await clock.sleep(raft.options.pollIntervalMs);
-    const wasSuspended = clock.now() - asleepSince > raft.options.electionTimeoutMs / 2;
-    if (!raft.stopped) raft.guard(() => checkHeartbeats(raft, wasSuspended));
+    const asleepMs = clock.now() - asleepSince;
+    const busyMs = (clock.busyMs?.() ?? 0) - busyBefore;
+    const wasSuspended = asleepMs > raft.options.electionTimeoutMs / 2;
+    if (!wasBehind || raft.disk.savedIndex !== savedIndex) diskWaitMs = 0;
+    else if (!wasSuspended) diskWaitMs += asleepMs - BUSY_DISCOUNT * busyMs;
+    if (!raft.stopped) raft.guard(() => checkHeartbeats(raft, wasSuspended, diskWaitMs));
   }
 }
 
-function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
+function checkHeartbeats(raft: Raft, wasSuspended: boolean, diskWaitMs: number): void {
   const now = raft.ports.clock.now();
   raft.waiting.expire(now);
   if (!raft.waiting.isEmpty) raft.scheduleTurn();
@@ -127,7 +144,7 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean): void {
   completeJointChange(raft); // the transfer may have delayed it
   dropRemovedPeers(raft);
   compactIfDue(raft); // a slow peer may have caught up, so the log can drop the entries kept for it
-  if (!wasSuspended && lagsBehindMajority(raft)) {
+  if (diskWaitMs >= STALLED_AFTER * raft.options.electionTimeoutMs) {
     transferToBestPeer(raft, 'its disk does not respond');
   }
   if (raft.neededSnapshot !== null) transferToBestPeer(raft, 'its data is damaged');

@@ -164,3 +164,15 @@ test('two copies of a chunk that arrive in one turn are written once', async () 
   }
   assert.deepEqual(cluster.member('n3').applied, ['(through 3)', '4@1']);
 });
+
+test('a busy leader waits longer for its disk before it transfers leadership', async () => {
+  const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3']);
+  const leader = cluster.member('n1');
+  Object.assign(leader.clock, { busyMs: () => leader.clock.now() });
+  leader.disk.isHolding = true;
+  leader.up.propose(Buffer.from('x'), Infinity, () => {});
+  await cluster.run(4000);
+  assert.equal(cluster.raft('n1').role, 'leader');
+  await cluster.run(2000);
+  assert.equal(cluster.raft('n1').role, 'follower');
+});
