@@ -91,7 +91,7 @@ const STATUSES: Readonly<
       'raftkv: the backup kept too much compacted history on disk; read it faster, ' +
       'or free disk space',
   },
-  MEMBER_REPAIRING: etcd(Status.UNAVAILABLE, 'server stopped'),
+  MEMBER_DATA_UNAVAILABLE: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DATA_DAMAGED: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DISK_FULL: etcd(Status.UNAVAILABLE, 'server stopped'),
   MEMBER_DATA_COPIED: etcd(Status.UNAVAILABLE, 'server stopped'),

@@ -83,13 +83,6 @@ export function noSpace(): KvError {
   );
 }
 
-function corrupt(): KvError {
-  return new KvError(
-    'KV_CORRUPT',
-    'the data of the members differs; writes are rejected until the alarm CORRUPT is disarmed',
-  );
-}
-
 const RESTORED: Alarm = { memberId: 0n, type: AlarmType.restored, isAutomatic: false };
 
 /** The active alarms. */
@@ -102,11 +95,7 @@ export class AlarmTable {
     alarms: readonly Alarm[],
     public automaticRestore?: AutomaticRestore,
   ) {
-    for (const alarm of alarms) this.#alarms.set(nameOf(alarm), alarm);
-  }
-
-  get size(): number {
-    return this.#alarms.size;
+    for (const alarm of alarms) this.#alarms.set(mapKey(alarm), alarm);
   }
 
   /** Sorted by type, then by member. */
@@ -120,7 +109,7 @@ export class AlarmTable {
   }
 
   find(type: AlarmType, memberId: bigint): Alarm | null {
-    return this.#alarms.get(nameOf({ type, memberId })) ?? null;
+    return this.#alarms.get(mapKey({ type, memberId })) ?? null;
   }
 
   has(type: AlarmType): boolean {
@@ -136,7 +125,12 @@ export class AlarmTable {
   admit(kind: CommandKind): void {
     if (this.#alarms.size === 0) return;
     const { refusedDuring } = COMMANDS[kind];
-    if (refusedDuring.includes('corrupt') && this.has(AlarmType.corrupt)) throw corrupt();
+    if (refusedDuring.includes('corrupt') && this.has(AlarmType.corrupt)) {
+      throw new KvError(
+        'KV_CORRUPT',
+        'the data of the members differs; writes are rejected until the alarm CORRUPT is disarmed',
+      );
+    }
     if (refusedDuring.includes('noSpace') && this.has(AlarmType.noSpace)) throw noSpace();
   }
 
@@ -169,7 +163,7 @@ export class AlarmTable {
   }
 
   #set(alarm: Alarm, value: Buffer | null): void {
-    const name = nameOf(alarm);
+    const name = mapKey(alarm);
     if (value === null) this.#alarms.delete(name);
     else this.#alarms.set(name, alarm);
     this.#changed.set(name, { table: 'alarm', key: encodeAlarmKey(alarm), value });
@@ -183,6 +177,6 @@ export class AlarmTable {
   }
 }
 
-function nameOf(alarm: Pick<Alarm, 'type' | 'memberId'>): string {
+function mapKey(alarm: Pick<Alarm, 'type' | 'memberId'>): string {
   return encodeAlarmKey(alarm).toString('hex');
 }

@@ -32,13 +32,10 @@ const MOD_REVISION = tagOf(3, VARINT);
  * compact revision are rejected, even if the changes have not been removed yet.
  */
 export class ChangeLog {
-  readonly #mvcc: Mvcc;
   /** See `hold`. */
   #heldRevision: number | null = null;
 
-  constructor(mvcc: Mvcc) {
-    this.#mvcc = mvcc;
-  }
+  constructor(private readonly mvcc: Mvcc) {}
 
   /**
    * Returns a log that is complete from `revision` on, even if that revision is compacted later.
@@ -48,21 +45,21 @@ export class ChangeLog {
    */
   hold(revision: number): ChangeLog {
     this.#checkNotCompacted(revision);
-    const held = new ChangeLog(this.#mvcc);
+    const held = new ChangeLog(this.mvcc);
     held.#heldRevision = revision;
-    this.#mvcc.pin(revision);
+    this.mvcc.pin(revision);
     return held;
   }
 
   /** Ends the hold. A log that `hold` returned then behaves like any other log. */
   release(): void {
-    if (this.#heldRevision !== null) this.#mvcc.unpin(this.#heldRevision);
+    if (this.#heldRevision !== null) this.mvcc.unpin(this.#heldRevision);
     this.#heldRevision = null;
   }
 
   /** Reads below this revision are rejected. */
   get compactRevision(): number {
-    return this.#heldRevision ?? this.#mvcc.compactRevision;
+    return this.#heldRevision ?? this.mvcc.compactRevision;
   }
 
   isCompacted(revision: number): boolean {
@@ -77,7 +74,7 @@ export class ChangeLog {
    * @throws KvError KV_COMPACTED
    */
   *at(revision: number, first = 0): Iterable<LoggedChange> {
-    const { records } = this.#mvcc;
+    const { records } = this.mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
       // A backup that was restored with --bump-revision starts with a compact revision that has no
@@ -85,7 +82,7 @@ export class ChangeLog {
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;
-      yield changeOf(kv, revision);
+      yield decodeChange(kv, revision);
     }
   }
 
@@ -94,13 +91,13 @@ export class ChangeLog {
    * keys than the revision has changes, the index is used to find the shortest such span. As a
    * result, a watch of a few keys does not have to read the deletion of a million other keys.
    */
-  *spanOf(
+  *findSpan(
     from: KeyString,
     end: KeyString | null,
     revision: number,
     budget: StepBudget,
   ): Steps<Span> {
-    const { index, records } = this.#mvcc;
+    const { index, records } = this.mvcc;
     if (records.find(revision, index.countIndexed(from, end)) === null) {
       return { first: 0, last: Infinity };
     }
@@ -125,23 +122,18 @@ export class ChangeLog {
    *
    * @throws KvError KV_COMPACTED
    */
-  of(
-    key: KeyString,
-    from: number,
-    limit: number,
-    maxBytes: number,
-  ): { readonly changes: LoggedChange[]; readonly isAll: boolean } {
+  of(key: KeyString, from: number, limit: number, maxBytes: number) {
     this.#checkNotCompacted(from);
-    const history = this.#mvcc.index.find(key);
+    const history = this.mvcc.index.find(key);
     const changes: LoggedChange[] = [];
     if (history === undefined) return { changes, isAll: true };
     let bytes = 0;
     for (let position = history.positionAt(from - 1) + 1; position <= history.newest; position++) {
       const main = history.main(position);
-      if (main > this.#mvcc.revision) break; // a command that is still being applied
+      if (main > this.mvcc.revision) break; // a command that is still being applied
       const isFull = changes.length >= limit || bytes > maxBytes;
       if (isFull && changes.at(-1)?.revision !== main) return { changes, isAll: false };
-      const change = changeOf(this.#mvcc.records.readOnce(main, history.sub(position)), main);
+      const change = decodeChange(this.mvcc.records.readOnce(main, history.sub(position)), main);
       changes.push(change);
       bytes += change.kv.length;
     }
@@ -162,21 +154,18 @@ export class ChangeLog {
    */
   before(key: KeyString, revision: number): Buffer | null {
     if (!this.reachesBefore(revision)) return null;
-    const history = this.#mvcc.index.find(key);
+    const history = this.mvcc.index.find(key);
     const position = history?.livePositionAt(revision - 1) ?? -1;
-    return history === undefined || position < 0 ? null : this.#mvcc.read(history, position);
+    return history === undefined || position < 0 ? null : this.mvcc.read(history, position);
   }
 
   /** Estimates the size of the result of before() without reading the record. */
   bytesBefore(key: KeyString, revision: number): number {
-    const history = this.#mvcc.index.find(key);
-    const position = history?.livePositionAt(revision - 1) ?? -1;
-    return history === undefined || position < 0 ? 0 : history.bytes(position);
+    return this.mvcc.index.find(key)?.liveBytesAt(revision - 1) ?? 0;
   }
 
   #checkNotCompacted(revision: number): void {
-    const { compactRevision } = this;
-    if (revision < compactRevision) throw compacted(revision, compactRevision);
+    if (this.isCompacted(revision)) throw compacted(revision, this.compactRevision);
   }
 }
 
@@ -184,7 +173,7 @@ export class ChangeLog {
  * Reads the fields in the order in which kv/wire/key-value.ts writes them: key, then revisions,
  * then the rest.
  */
-function changeOf(kv: Buffer, revision: number): LoggedChange {
+function decodeChange(kv: Buffer, revision: number): LoggedChange {
   const reader = new WireReader(kv);
   reader.tag('KeyValue');
   const key = reader.key();

@@ -27,7 +27,7 @@ interface CommandDescription {
    * because a small limit would prevent leases from expiring and backups from being restored.
    */
   readonly isSizeLimited: boolean;
-  /** Whether the command changes the member list or the cluster settings. */
+  /** Whether the command changes the member list, the cluster settings or the timeline. */
   readonly changesMembers: boolean;
 }
 
@@ -157,7 +157,7 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     requests: [own.SetTimeline],
     refusedDuring: [],
     isSizeLimited: false,
-    changesMembers: false,
+    changesMembers: true,
   },
   // Sets the number of voters of a self-managed cluster.
   [CommandKind.setVoterCount]: {

@@ -120,7 +120,7 @@ export function decodeCommand(payload: Buffer): Command {
     throw notCapable(`a command of ${payload.length} bytes is too short`);
   }
   const first = payload.readUInt8(0);
-  const kind = first & ~(TRUSTED_BIT | CREDENTIALS_BIT);
+  const kind = readKind(payload);
   if (!KINDS.has(kind)) throw notCapable(`command kind ${kind} is unknown`);
   const named = (first & CREDENTIALS_BIT) === 0 ? null : decodeCredentials(payload);
   return {
@@ -136,8 +136,8 @@ export function decodeCommand(payload: Buffer): Command {
  * Decodes the member data in a `publishMember` command. Returns null for any other payload,
  * including a malformed one.
  */
-export function publicationOf(payload: Buffer): Member | null {
-  return requestOf(payload, CommandKind.publishMember, Member);
+export function decodePublication(payload: Buffer): Member | null {
+  return decodeRequest(payload, CommandKind.publishMember, Member);
 }
 
 /**
@@ -146,28 +146,28 @@ export function publicationOf(payload: Buffer): Member | null {
  * leader proposed it, and the leader never renews a lease that has expired.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
-  if (kindOf(payload) === CommandKind.restore) return true;
-  const revocation = requestOf(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
+  if (readKind(payload) === CommandKind.restore) return true;
+  const revocation = decodeRequest(payload, CommandKind.leaseRevoke, LeaseRevokeRequest);
   if (revocation) return ids.has(revocation.ID);
-  return authOperationOf(payload) === AuthOperation.userDelete;
+  return readAuthOperation(payload) === AuthOperation.userDelete;
 }
 
 /** Whether `payload` changes users or roles, or enables or disables authentication. */
 export function changesAuth(payload: Buffer): boolean {
-  const operation = authOperationOf(payload);
+  const operation = readAuthOperation(payload);
   return operation !== undefined && operation !== AuthOperation.authenticate;
 }
 
-function authOperationOf(payload: Buffer): AuthOperation | undefined {
-  return requestOf(payload, CommandKind.auth, { decode: decodeAuthCommand })?.operation;
+function readAuthOperation(payload: Buffer): AuthOperation | undefined {
+  return decodeRequest(payload, CommandKind.auth, { decode: decodeAuthCommand })?.operation;
 }
 
-function requestOf<T>(
+function decodeRequest<T>(
   payload: Buffer,
   kind: CommandKind,
   codec: { decode(bytes: Buffer): T },
 ): T | null {
-  if (kindOf(payload) !== kind) return null;
+  if (readKind(payload) !== kind) return null;
   try {
     return codec.decode(decodeCommand(payload).request);
   } catch (error) {
@@ -178,20 +178,17 @@ function requestOf<T>(
 
 /** Whether `payload` has the kind of a membership change. Reads only its first byte. */
 export function isMemberChange(payload: Buffer): boolean {
-  return kindOf(payload) === CommandKind.changeMember;
+  return readKind(payload) === CommandKind.changeMember;
 }
 
-function kindOf(payload: Buffer): number {
+function readKind(payload: Buffer): number {
   return (payload[0] ?? 0) & ~(TRUSTED_BIT | CREDENTIALS_BIT);
 }
 
-function decodeCredentials(payload: Buffer): {
-  readonly caller: Credentials;
-  readonly end: number;
-} {
+function decodeCredentials(payload: Buffer) {
   const start = COMMAND_HEADER_BYTES + CREDENTIALS_BYTES;
   const end = payload.length < start ? Infinity : start + payload.readUInt32BE(start - 4);
-  if (end > payload.length) throw notCapable('the credentials of the command are cut short');
+  if (end > payload.length) throw notCapable('the credentials of the command are truncated');
   const revision = Number(payload.readBigUInt64BE(COMMAND_HEADER_BYTES));
   return { caller: { user: payload.toString('utf8', start, end), revision }, end };
 }
@@ -229,10 +226,7 @@ export function encodeAuthCommand(operation: AuthOperation, request: Uint8Array)
 }
 
 /** @throws KvError KV_NOT_CAPABLE when this build knows no such operation */
-export function decodeAuthCommand(bytes: Buffer): {
-  readonly operation: AuthOperation;
-  readonly request: Buffer;
-} {
+export function decodeAuthCommand(bytes: Buffer) {
   const operation = bytes[0] ?? 0;
   if (!OPERATIONS.has(operation)) {
     throw notCapable(`operation ${operation} on users and roles is unknown`);
@@ -277,7 +271,9 @@ export function admitForwardedCommand(payload: Buffer, origin: bigint): Buffer {
   return withoutCaller;
 }
 
-export function decodeOrRefuse(payload: Buffer): Command | KvError {
+/** Returns null for an empty entry, and an error for a command that this build does not know. */
+export function decodeEntry(payload: Buffer): Command | KvError | null {
+  if (payload.length === 0) return null;
   try {
     return decodeCommand(payload);
   } catch (thrown) {

@@ -13,37 +13,27 @@ import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
  * pinned a revision below the compact revision of its scan.
  */
 export class Compaction {
-  readonly #mvcc: Mvcc;
-  /** The last compact revision whose scan is complete. */
-  #finished: number;
+  /** The revision of the last compaction that is complete in the store. */
+  flushed: number;
   /** The compact revision of the current scan. */
   #target = NEVER_COMPACTED;
   /** Where the scan continues; null: no scan is running. */
   #next: KeyString | null = null;
-  #flushed: number;
 
-  constructor(mvcc: Mvcc, finished: number) {
-    this.#mvcc = mvcc;
-    this.#finished = finished;
-    this.#flushed = finished;
-  }
-
-  get finished(): number {
-    return this.#finished;
+  constructor(
+    private readonly mvcc: Mvcc,
+    public finished: number,
+  ) {
+    this.flushed = finished;
   }
 
   get hasWork(): boolean {
-    return this.#finished < this.#mvcc.compactRevision;
-  }
-
-  /** The revision of the last compaction that is complete in the store. */
-  get flushed(): number {
-    return this.#flushed;
+    return this.finished < this.mvcc.compactRevision;
   }
 
   /** Called after a flush, with the value that `finished` had at its start. */
   onFlushed(finished: number): void {
-    this.#flushed = Math.max(this.#flushed, finished);
+    this.flushed = Math.max(this.flushed, finished);
   }
 
   /**
@@ -53,45 +43,31 @@ export class Compaction {
   step(maxKeys: number): void {
     if (!this.hasWork) return;
     if (this.#next === null) {
-      this.#target = this.#mvcc.compactRevision;
+      this.#target = this.mvcc.compactRevision;
       this.#next = '';
     }
-    if (this.#mvcc.isPinnedBefore(this.#target)) return;
-    const { found, next } = this.#scan(this.#next, maxKeys);
-    this.#next = next;
+    if (this.mvcc.isPinnedBefore(this.#target)) return;
+    // The keys are collected first, because the index must not change during visit().
+    const found: { key: KeyString; history: KeyHistory }[] = [];
+    const from = this.#next;
+    let scanned = 0;
+    this.#next = null;
+    this.mvcc.index.visit(from, null, (key, history) => {
+      if (history.firstKept(this.#target) > 0) found.push({ key, history });
+      if (++scanned < maxKeys) return false;
+      this.#next = keyAfter(key);
+      return true;
+    });
     let left = maxKeys;
-    for (const [key, history] of found) {
+    for (const { key, history } of found) {
       const kept = history.firstKept(this.#target);
-      this.#mvcc.removeCompacted(key, history, kept, left);
+      this.mvcc.removeCompacted(key, history, kept, left);
       left -= kept;
       if (left > 0) continue;
       // The key can have more changes to remove, so the next step continues with it.
       this.#next = key;
       return;
     }
-    if (next === null) this.#finished = this.#target;
-  }
-
-  /**
-   * Finds the next keys with changes to remove. This is separate from the removal, because the
-   * index must not change during visit().
-   */
-  #scan(
-    from: KeyString,
-    maxKeys: number,
-  ): {
-    readonly found: readonly (readonly [KeyString, KeyHistory])[];
-    readonly next: KeyString | null;
-  } {
-    const found: (readonly [KeyString, KeyHistory])[] = [];
-    let next: KeyString | null = null;
-    let left = maxKeys;
-    this.#mvcc.index.visit(from, null, (key, history) => {
-      if (history.firstKept(this.#target) > 0) found.push([key, history]);
-      if (--left > 0) return false;
-      next = keyAfter(key);
-      return true;
-    });
-    return { found, next };
+    if (this.#next === null) this.finished = this.#target;
   }
 }

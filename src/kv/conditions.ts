@@ -3,12 +3,12 @@ import {
   Compare_CompareResult as CompareResult,
   Compare_CompareTarget as CompareTarget,
 } from '../rpc/generated/etcdserverpb.js';
+import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { EMPTY } from '../rpc/message.js';
 import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
-import { decodeKeyValue } from './wire/key-value.js';
 
 /**
  * Whether a condition is true for every key in its range that exists at revision `at`. If no such
@@ -46,7 +46,9 @@ export function* isConditionTrue(
   if (budget.isOver) yield;
   if (isAnyLive) return isTrueForAll;
   // A key that does not exist has no value, so a condition on the value is false.
-  return compare.target !== CompareTarget.VALUE && matches(compare, compareAbsent(compare));
+  if (compare.target === CompareTarget.VALUE) return false;
+  const given = compare.target === CompareTarget.LEASE ? givenLease(compare) : givenNumber(compare);
+  return matches(compare, -Number(given));
 }
 
 /** Compares the stored field with the given one: negative, 0 or positive. */
@@ -64,48 +66,34 @@ function compareStored(
   };
   switch (compare.target) {
     case CompareTarget.VERSION:
-      return history.version(position) - numberOf(compare);
+      return history.version(position) - givenNumber(compare);
     case CompareTarget.CREATE:
-      return history.create(position) - numberOf(compare);
+      return history.create(position) - givenNumber(compare);
     case CompareTarget.MOD:
-      return history.main(position) - numberOf(compare);
+      return history.main(position) - givenNumber(compare);
     case CompareTarget.VALUE: {
       const { targetUnion } = compare;
       const given = targetUnion?.case === 'value' ? targetUnion.value : EMPTY;
-      return Buffer.compare(decodeKeyValue(read()).value, given);
+      return Buffer.compare(KeyValue.decode(read()).value, given);
     }
     case CompareTarget.LEASE:
-      return compareBigints(decodeKeyValue(read()).lease, leaseOf(compare));
+      return Number(KeyValue.decode(read()).lease - givenLease(compare));
     default:
       return 0; // an unknown target equals everything, as in etcd
   }
 }
 
-function compareAbsent(compare: Compare): number {
-  return compare.target === CompareTarget.LEASE
-    ? compareBigints(0n, leaseOf(compare))
-    : -numberOf(compare);
-}
-
 /** Returns the number in the condition, or 0 if its field does not match `target`. */
-function numberOf({ target, targetUnion }: Compare): number {
-  if (targetUnion?.case === 'version') {
-    return target === CompareTarget.VERSION ? targetUnion.value : 0;
-  }
-  if (targetUnion?.case === 'createRevision') {
-    return target === CompareTarget.CREATE ? targetUnion.value : 0;
-  }
-  return targetUnion?.case === 'modRevision' && target === CompareTarget.MOD
-    ? targetUnion.value
-    : 0;
+function givenNumber({ target, targetUnion }: Compare): number {
+  const isMatching =
+    (target === CompareTarget.VERSION && targetUnion?.case === 'version') ||
+    (target === CompareTarget.CREATE && targetUnion?.case === 'createRevision') ||
+    (target === CompareTarget.MOD && targetUnion?.case === 'modRevision');
+  return isMatching ? targetUnion.value : 0;
 }
 
-function leaseOf({ targetUnion }: Compare): bigint {
+function givenLease({ targetUnion }: Compare): bigint {
   return targetUnion?.case === 'lease' ? targetUnion.value : 0n;
-}
-
-function compareBigints(a: bigint, b: bigint): number {
-  return a < b ? -1 : a > b ? 1 : 0;
 }
 
 /** An unknown comparison is always true, as in etcd. */

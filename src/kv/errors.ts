@@ -90,26 +90,6 @@ export function leaseNotFound(lease: bigint): KvError {
   );
 }
 
-export function leaseExists(lease: bigint): KvError {
-  return new KvError(
-    'KV_LEASE_EXISTS',
-    `lease ${formatPaddedId(lease)} already exists; use another id, ` +
-      'or 0 to let the member choose one',
-  );
-}
-
-export function leaseTtlTooLarge(ttlSeconds: number): KvError {
-  return new KvError('KV_LEASE_TTL_TOO_LARGE', `the TTL of ${ttlSeconds} seconds is too large`);
-}
-
-export function tooManyLeases(user: string, count: number): KvError {
-  return new KvError('KV_TOO_MANY_LEASES', `the user ${user} has ${count} leases already`);
-}
-
-export function replyTooLarge(limitBytes: number): KvError {
-  return new KvError('KV_REPLY_TOO_LARGE', `the response would be larger than ${limitBytes} bytes`);
-}
-
 /**
  * The error for a command that this or another member does not understand. The command changes
  * nothing on any member.

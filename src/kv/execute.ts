@@ -22,14 +22,14 @@ import { type CallerPermissions, callerPermissions } from './auth/caller-permiss
 import { executeAuth } from './auth/execute-auth.js';
 import { capabilityRefusal } from './command-table.js';
 import { AuthOperation, type Command, CommandKind, LEASE_OWNER_VERSION } from './commands.js';
-import { compacted, futureRevision, leaseNotFound, leaseTtlTooLarge } from './errors.js';
+import { compacted, futureRevision, KvError, leaseNotFound } from './errors.js';
 import { compareKeys } from './key.js';
-import type { StoredLease } from './lease-table.js';
+import { NO_LEASE, type StoredLease } from './lease-table.js';
 import { decodeMemberChange, type MemberTable } from './members.js';
 import type { Mvcc } from './mvcc.js';
 import type { RestoreTable } from './restore.js';
 import { sortInSteps, type StepBudget, type Steps } from './steps.js';
-import { checkLease, deleteRange, put, runTxn } from './txn.js';
+import { deleteRange, put, runTxn } from './txn.js';
 import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
 import { EMPTY_BODY } from './wire/responses.js';
 
@@ -67,7 +67,7 @@ export function execute(
     case CommandKind.put: {
       const decoded = PutRequest.decode(request);
       permissions?.checkPut(decoded);
-      checkLease(mvcc.leases, decoded.lease);
+      if (decoded.lease !== NO_LEASE) mvcc.leases.require(decoded.lease);
       return put(mvcc, decoded, budget);
     }
     case CommandKind.deleteRange: {
@@ -165,7 +165,9 @@ function executeGrant(
 ): Buffer {
   const { id, ttlSeconds, maxLeasesPerUser } = LeaseGrant.decode(request);
   if (id === 0n) throw leaseNotFound(id);
-  if (ttlSeconds > MAX_LEASE_TTL_SECONDS) throw leaseTtlTooLarge(ttlSeconds);
+  if (ttlSeconds > MAX_LEASE_TTL_SECONDS) {
+    throw new KvError('KV_LEASE_TTL_TOO_LARGE', `the TTL exceeds ${MAX_LEASE_TTL_SECONDS} seconds`);
+  }
   const granted = Math.max(1, ttlSeconds);
   const record = { id, ttlSeconds: granted, grantIndex: index, remainingSeconds: 0, owner };
   mvcc.leases.grant(record, isLimited ? maxLeasesPerUser : 0);
@@ -185,9 +187,7 @@ function executeRevoke(
   const { ID: id } = LeaseRevokeRequest.decode(request);
   permissions?.checkUser();
   permissions?.checkWriteLease(id);
-  const lease = mvcc.leases.find(id);
-  if (lease === undefined) throw leaseNotFound(id);
-  return removeLease(mvcc, lease, budget);
+  return removeLease(mvcc, mvcc.leases.require(id), budget);
 }
 
 /**

@@ -1,6 +1,6 @@
 import type { Slice } from '../admission/turn-scheduler.js';
 import { crc32 } from '../lib/crc32.js';
-import { compacted, futureRevision } from './errors.js';
+import { resolveRevision } from './range.js';
 import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
@@ -28,11 +28,11 @@ const EMPTY_HASH = 1_084_519_789;
  * been removed.
  */
 export class HashRead {
-  readonly #mvcc: Mvcc;
   readonly #revision: number;
   readonly #compactRevision: number;
   #hash = EMPTY_HASH;
-  #next: KeyString | null = '';
+  /** Where the next step continues. */
+  #next: KeyString = '';
   /** The number of changes of the key #next that are already in the hash. */
   #hashedChanges = 0;
   #isOpen = true;
@@ -41,13 +41,11 @@ export class HashRead {
    * @param revision 0: the current one
    * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
-  constructor(mvcc: Mvcc, revision: number) {
-    if (revision > mvcc.revision) throw futureRevision(revision, mvcc.revision);
-    if (revision > 0 && revision < mvcc.compactRevision) {
-      throw compacted(revision, mvcc.compactRevision);
-    }
-    this.#mvcc = mvcc;
-    this.#revision = revision === 0 ? mvcc.revision : revision;
+  constructor(
+    private readonly mvcc: Mvcc,
+    revision: number,
+  ) {
+    this.#revision = revision < 0 ? revision : resolveRevision(mvcc, revision);
     this.#compactRevision = mvcc.compactRevision;
     mvcc.pin(this.#compactRevision);
   }
@@ -60,17 +58,15 @@ export class HashRead {
     if (!this.#isOpen) throw new Error('the hash is complete or closed');
     const budget = new StepBudget(0);
     budget.renew(maxChanges, slice);
-    const from = this.#next;
-    this.#next = null;
-    if (from !== null) {
-      this.#mvcc.index.visit(from, null, (key, history) => {
-        const isComplete = this.#visit(history, budget);
-        if (isComplete && !budget.isOver) return false;
-        this.#next = isComplete ? keyAfter(key) : key;
-        return true;
-      });
-    }
-    if (this.#next !== null) return null;
+    let isDone = true;
+    this.mvcc.index.visit(this.#next, null, (key, history) => {
+      const isComplete = this.#visit(history, budget);
+      if (isComplete && !budget.isOver) return false;
+      this.#next = isComplete ? keyAfter(key) : key;
+      isDone = false;
+      return true;
+    });
+    if (!isDone) return null;
     this.close();
     return { hash: this.#hash, compactRevision: this.#compactRevision, revision: this.#revision };
   }
@@ -78,7 +74,7 @@ export class HashRead {
   close(): void {
     if (!this.#isOpen) return;
     this.#isOpen = false;
-    this.#mvcc.unpin(this.#compactRevision);
+    this.mvcc.unpin(this.#compactRevision);
   }
 
   /** @returns whether all changes of the key are in the hash */
@@ -91,7 +87,7 @@ export class HashRead {
       if (main > this.#revision) break;
       if (budget.isOver) return false;
       const sub = history.sub(position);
-      const kv = this.#mvcc.records.readOnce(main, sub);
+      const kv = this.mvcc.records.readOnce(main, sub);
       this.#hash = crc32(encodeRevision(main, sub), this.#hash);
       this.#hash = crc32(kv, this.#hash);
       this.#hashedChanges++;

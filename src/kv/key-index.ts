@@ -109,11 +109,11 @@ export class KeyIndex {
 }
 
 function countRange<V>(tree: BTree<KeyString, V>, from: KeyString, end: KeyString | null): number {
-  return Math.max(0, (end === null ? tree.size : positionOf(tree, end)) - positionOf(tree, from));
+  return Math.max(0, (end === null ? tree.size : countBefore(tree, end)) - countBefore(tree, from));
 }
 
 /** The number of keys before `key`. */
-function positionOf<V>(tree: BTree<KeyString, V>, key: KeyString): number {
+function countBefore<V>(tree: BTree<KeyString, V>, key: KeyString): number {
   let position = 0;
   for (let node: TreeNode<KeyString> | undefined = rootOf(tree); node;) {
     const { keys, children }: TreeNode<KeyString> = node;
@@ -248,6 +248,12 @@ export class KeyHistory {
     if (this.#main <= revision) return this.#version > 0 ? this.newest : -1;
     const position = this.positionAt(revision);
     return position >= 0 && this.version(position) > 0 ? position : -1;
+  }
+
+  /** The size of the key's record at `revision`, or 0 if the key does not exist then. */
+  liveBytesAt(revision: number): number {
+    const position = this.livePositionAt(revision);
+    return position < 0 ? 0 : this.bytes(position);
   }
 
   append(main: number, sub: number, create: number, version: number, bytes: number): void {

@@ -1,8 +1,5 @@
 import { BTree } from '../lib/btree.js';
-import { compareKeys, endOf, type KeyRange, type KeyString } from './key.js';
-
-/** Greater than every key, because the characters of keys are bytes. */
-const NO_END = '\u0100';
+import { compareKeys, endOf, type KeyRange, type KeyString, NO_END } from './key.js';
 
 /**
  * A set of keys, made of ranges. Overlapping and adjacent ranges are merged.

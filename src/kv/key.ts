@@ -34,11 +34,8 @@ export function keyAfter(key: KeyString): KeyString {
   return `${key}\0`;
 }
 
-/** Returns the larger of two range ends. Null stands for a range without an end. */
-export function laterEnd(a: KeyString | null, b: KeyString | null): KeyString | null {
-  if (a === null || b === null) return null;
-  return a > b ? a : b;
-}
+/** An end that is greater than every key, because the characters of keys are bytes. */
+export const NO_END: KeyString = '\u0100';
 
 /** Byte order. Faster in a tree than a general comparison of strings. */
 export function compareKeys(a: KeyString, b: KeyString): number {

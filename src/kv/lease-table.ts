@@ -1,3 +1,4 @@
+import { formatPaddedId } from '../lib/ids.js';
 import {
   type ReadonlyStringSet,
   SeededMap,
@@ -6,25 +7,19 @@ import {
   StringSet,
 } from '../lib/seeded-map.js';
 import type { CheckedKeys } from './auth/checked-keys.js';
-import { DamagedStoreError, leaseExists, leaseNotFound, tooManyLeases } from './errors.js';
+import { DamagedStoreError, KvError, leaseNotFound } from './errors.js';
 import type { KeyString } from './key.js';
 import type { KvWrite } from './ports.js';
 import type { StepBudget, Steps } from './steps.js';
 
 /**
- * Identifies a lease. The index of the entry that granted it is needed because the same id can be
- * granted again later.
- */
-interface LeaseIdentity {
-  readonly id: bigint;
-  readonly grantIndex: number;
-}
-
-/**
  * The replicated data of a lease. Its keys are not included: each key record contains the id of its
  * lease.
  */
-export interface LeaseRecord extends LeaseIdentity {
+export interface LeaseRecord {
+  readonly id: bigint;
+  /** The index of the entry that granted the lease. The same id can be granted again later. */
+  readonly grantIndex: number;
   readonly ttlSeconds: number;
   /** The remaining time at the last checkpoint, below the TTL. 0: there is no checkpoint. */
   readonly remainingSeconds: number;
@@ -41,7 +36,7 @@ export function recordedSeconds({ remainingSeconds, ttlSeconds }: LeaseRecord): 
  * Converts a time from a command or a backup, which can be any number, to a valid
  * `remainingSeconds`.
  */
-export function checkpointOf(seconds: number, ttlSeconds: number): number {
+export function toCheckpoint(seconds: number, ttlSeconds: number): number {
   return seconds > 0 && seconds < ttlSeconds ? seconds : 0;
 }
 
@@ -80,10 +75,6 @@ export function decodeLeaseRecord(key: Buffer, content: Buffer): LeaseRecord {
     remainingSeconds: hasCheckpoint ? Number(content.readBigUInt64BE(REMAINING_AT)) : 0,
     owner: content.toString('utf8', CONTENT_BYTES),
   };
-}
-
-function damagedLease(key: Buffer, problem: string): DamagedStoreError {
-  return new DamagedStoreError('lease', key.toString('hex'), problem);
 }
 
 /** The lease id of a put without a lease. */
@@ -130,11 +121,11 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * lease, because these commands change nothing when they fail.
  *
  * Invariant: a key is attached to at most one lease, and that lease exists. A key is in `keys` of a
- * lease exactly if #leaseOf maps it to that lease.
+ * lease exactly if #leaseByKey maps it to that lease.
  */
 export class LeaseTable {
   readonly #leases = new SeededMap<bigint, MutableLease>();
-  readonly #leaseOf = new StringMap<MutableLease>();
+  readonly #leaseByKey = new StringMap<MutableLease>();
   /** The number of leases per owner. Owners without leases have no entry. */
   readonly #owned = new Map<string, number>();
   /** The reattachments that commit() will apply, in order. */
@@ -159,7 +150,11 @@ export class LeaseTable {
     for (const [key, id] of attachments) {
       const lease = this.#leases.get(id);
       if (lease === undefined) {
-        throw damagedLease(encodeLeaseKey(id), 'the lease is missing, but a key is attached to it');
+        throw new DamagedStoreError(
+          'lease',
+          encodeLeaseKey(id).toString('hex'),
+          'the lease is missing, but a key is attached to it',
+        );
       }
       this.#attach(key, lease);
     }
@@ -171,7 +166,7 @@ export class LeaseTable {
 
   /** Estimated memory. */
   get memoryBytes(): number {
-    return LEASE_MEMORY_BYTES * this.#leases.size + ATTACHED_KEY_BYTES * this.#leaseOf.size;
+    return LEASE_MEMORY_BYTES * this.#leases.size + ATTACHED_KEY_BYTES * this.#leaseByKey.size;
   }
 
   /** The size of the changes since takeWrites(). */
@@ -181,6 +176,13 @@ export class LeaseTable {
 
   find(id: bigint): StoredLease | undefined {
     return this.#leases.get(id);
+  }
+
+  /** @throws KvError KV_LEASE_NOT_FOUND */
+  require(id: bigint): MutableLease {
+    const lease = this.#leases.get(id);
+    if (lease === undefined) throw leaseNotFound(id);
+    return lease;
   }
 
   /** In no particular order. */
@@ -194,20 +196,27 @@ export class LeaseTable {
    */
   grant(record: LeaseRecord, maxOwned: number): void {
     const { id, owner } = record;
-    if (this.#leases.has(id)) throw leaseExists(id);
+    if (this.#leases.has(id)) {
+      const advice = 'use another id, or 0 to let the member choose one';
+      throw new KvError('KV_LEASE_EXISTS', `lease ${formatPaddedId(id)} already exists; ${advice}`);
+    }
     const owned = this.#owned.get(owner) ?? 0;
-    if (maxOwned > 0 && owned >= maxOwned) throw tooManyLeases(owner, owned);
+    if (maxOwned > 0 && owned >= maxOwned) {
+      throw new KvError(
+        'KV_TOO_MANY_LEASES',
+        `the user ${owner} has reached the lease limit of ${maxOwned}`,
+      );
+    }
     const lease = this.#add(record);
     this.#changed.add(id);
     this.granted++;
     this.onGranted(lease);
   }
 
-  /** @param seconds see `checkpointOf`. @throws KvError KV_LEASE_NOT_FOUND */
+  /** @param seconds see `toCheckpoint`. @throws KvError KV_LEASE_NOT_FOUND */
   setCheckpoint(id: bigint, seconds: number): void {
-    const lease = this.#leases.get(id);
-    if (lease === undefined) throw leaseNotFound(id);
-    lease.remainingSeconds = checkpointOf(seconds, lease.ttlSeconds);
+    const lease = this.require(id);
+    lease.remainingSeconds = toCheckpoint(seconds, lease.ttlSeconds);
     this.#changed.add(id);
   }
 
@@ -218,8 +227,7 @@ export class LeaseTable {
    */
   remove(id: bigint): void {
     this.commit();
-    const lease = this.#leases.get(id);
-    if (lease === undefined) throw leaseNotFound(id);
+    const lease = this.require(id);
     if (lease.keys.size > 0) throw new Error(`lease ${id} still has ${lease.keys.size} keys`);
     this.#leases.delete(id);
     this.#count(lease, -1);
@@ -229,10 +237,7 @@ export class LeaseTable {
 
   /** Called for each put. @param id an existing lease, or NO_LEASE */
   reattach(key: KeyString, id: bigint): void {
-    if (id === NO_LEASE) {
-      this.detach(key);
-      return;
-    }
+    if (id === NO_LEASE) return this.detach(key);
     const lease = this.#leases.get(id);
     if (lease === undefined) {
       throw new Error(`lease ${id} does not exist, which should have been checked`);
@@ -242,11 +247,11 @@ export class LeaseTable {
 
   /** Called when a key is deleted, or put without a lease. */
   detach(key: KeyString): void {
-    if (this.#leaseOf.size > 0 || this.#reattachments.length > 0) this.#reattach(key, undefined);
+    if (this.#leaseByKey.size > 0 || this.#reattachments.length > 0) this.#reattach(key, undefined);
   }
 
   #reattach(key: KeyString, lease: MutableLease | undefined): void {
-    if (this.#reattachments.length === 0 && this.#leaseOf.get(key) === lease) return;
+    if (this.#reattachments.length === 0 && this.#leaseByKey.get(key) === lease) return;
     this.#reattachments.push({ key, lease });
   }
 
@@ -270,11 +275,11 @@ export class LeaseTable {
   }
 
   #move({ key, lease }: Reattachment): void {
-    const before = this.#leaseOf.get(key);
+    const before = this.#leaseByKey.get(key);
     if (before === lease) return;
     before?.keys.delete(key);
     if (before?.checked?.isMostlyDetached) before.checked = undefined;
-    if (lease === undefined) this.#leaseOf.delete(key);
+    if (lease === undefined) this.#leaseByKey.delete(key);
     else this.#attach(key, lease);
   }
 
@@ -310,7 +315,7 @@ export class LeaseTable {
   }
 
   #attach(key: KeyString, lease: MutableLease): void {
-    this.#leaseOf.set(key, lease);
+    this.#leaseByKey.set(key, lease);
     lease.keys.add(key);
     lease.checked?.onAttached(key);
   }

@@ -13,28 +13,17 @@ import {
 import type { KvStore, KvWrite, Table } from './ports.js';
 import { decodeChunk, RevisionChunks } from './revision-chunks.js';
 import { storedBytes } from './revision-store.js';
-import { NO_SETTINGS } from './settings.js';
+import { EMPTY } from '../rpc/message.js';
 import { decodeKeyValue, type StoredKeyValue } from './wire/key-value.js';
 
 export type { StateRecord };
 
 export const FRESH_STATE: StateRecord = {
-  appliedIndex: 0,
-  appliedTerm: 0,
+  ...StateRecord.decode(EMPTY),
   revision: FIRST_REVISION,
   compactRevision: NEVER_COMPACTED,
   finishedCompactRevision: NEVER_COMPACTED,
-  revisionRecords: 0,
   commandVersion: FIRST_COMMAND_VERSION,
-  timelineId: 0n,
-  timelineOrigin: 0n,
-  timelineAncestors: [],
-  ancestorAuthVersions: [],
-  timelineRestoredFrom: [],
-  ...NO_SETTINGS,
-  timelineRestores: [],
-  upload: undefined,
-  automaticRestore: undefined,
 };
 
 /**
@@ -79,18 +68,9 @@ export function memoryOfKey({ key, lease, modRevision }: StoredKeyValue): number
   return KEY_BYTES + key.length + boxedBytes + (lease === NO_LEASE ? 0 : ATTACHED_KEY_BYTES);
 }
 
-interface LoadedIndex {
-  readonly index: KeyIndex;
-  readonly chunks: RevisionChunks;
-  /** The size of all records. */
-  readonly bytes: number;
-  readonly largestBytes: number;
-  /** The lease of each existing key that has one. */
-  readonly attachments: StringMap<bigint>;
-}
-
 /**
- * Reads all revisions and builds the index.
+ * Reads all revisions and builds the index. Also returns the total and the largest size of the
+ * records, and `attachments`, the lease of each existing key that has one.
  *
  * @param batchKeys how many keys are sorted at a time. Each needs about 50 bytes until its batch is
  *   sorted
@@ -100,7 +80,7 @@ export async function loadIndex(
   store: KvStore,
   requireMemory?: (bytes: number) => void,
   batchKeys = 2 ** 20,
-): Promise<LoadedIndex> {
+) {
   const index = new KeyIndex();
   const chunks = new RevisionChunks(store);
   const batch = new StringMap<KeyHistory>();

@@ -4,11 +4,12 @@ import {
   MemberChange_Kind as Kind,
 } from '../rpc/generated/raftkv.commands.js';
 import { type Incarnation, type Management, Member } from '../rpc/generated/raftkv.store.js';
+import { EMPTY } from '../rpc/message.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { SETTINGS_VERSION } from './commands.js';
 import { notCapable } from './errors.js';
 import type { KvWrite } from './ports.js';
-import { type ClusterSettings, NO_SETTINGS, settingsAfter } from './settings.js';
+import { NO_SETTINGS, settingsAfter } from './settings.js';
 import type { TimelineRecord } from './timeline.js';
 
 /**
@@ -37,6 +38,10 @@ export interface MemberRecord {
    * The member's `--voters`. Missing or 0 if it is managed manually, or has not published it yet.
    */
   readonly votersOption?: number;
+}
+
+export function isVoter(member: { readonly isLearner: boolean }): boolean {
+  return !member.isLearner;
 }
 
 /**
@@ -120,9 +125,13 @@ export function changeText(change: MemberChange): string {
   return `${change.kind} ${ids.map(formatId).join()}`;
 }
 
-/** Why a membership change is not possible. */
-export type ChangeProblem =
-  'idExists' | 'idRemoved' | 'urlExists' | 'notFound' | 'notLearner' | 'tooManyLearners';
+/** Why a membership change is not possible. The client receives this error code. */
+type ChangeProblem =
+  | 'MEMBER_ID_EXISTS'
+  | 'MEMBER_URL_EXISTS'
+  | 'MEMBER_NOT_FOUND'
+  | 'MEMBER_NOT_LEARNER'
+  | 'MEMBER_TOO_MANY_LEARNERS';
 
 /** The current members and the ids of removed ones. */
 export interface MemberList {
@@ -138,32 +147,35 @@ export interface MemberList {
  *
  * @param maxLearners limits the learners that are managed in the same way as the new one
  */
-export function problemOf(
+export function findChangeProblem(
   change: MemberChange,
   { members, removed }: MemberList,
   maxLearners: number,
 ): ChangeProblem | null {
   if (change.kind === 'moveVotes') {
-    return change.voters.every((id) => members.some((one) => one.id === id)) ? null : 'notFound';
+    return change.voters.every((id) => members.some((one) => one.id === id))
+      ? null
+      : 'MEMBER_NOT_FOUND';
   }
-  if (removed.has(change.id)) return 'idRemoved';
+  if (removed.has(change.id)) return 'MEMBER_NOT_FOUND';
   const known = members.find((member) => member.id === change.id);
   if (change.kind === 'add') {
-    if (known) return 'idExists';
-    if (!change.management && hasAnyOf(members, change.peerURLs)) return 'urlExists';
-    const alike = members.filter(({ management }) => !management === !change.management);
-    const learners = alike.filter((member) => member.isLearner).length;
-    return change.isLearner && learners >= maxLearners ? 'tooManyLearners' : null;
+    if (known) return 'MEMBER_ID_EXISTS';
+    if (!change.management && hasAnyPeerUrl(members, change.peerURLs)) return 'MEMBER_URL_EXISTS';
+    const learners = members.filter(({ isLearner }) => isLearner);
+    const managed = learners.filter(({ management }) => management).length;
+    const alike = change.management ? managed : learners.length - managed;
+    return change.isLearner && alike >= maxLearners ? 'MEMBER_TOO_MANY_LEARNERS' : null;
   }
-  if (!known) return 'notFound';
-  if (change.kind === 'promote') return known.isLearner ? null : 'notLearner';
+  if (!known) return 'MEMBER_NOT_FOUND';
+  if (change.kind === 'promote') return known.isLearner ? null : 'MEMBER_NOT_LEARNER';
   if (change.kind !== 'update' || known.management) return null;
   const others = members.filter((member) => member.id !== change.id);
-  return hasAnyOf(others, change.peerURLs) ? 'urlExists' : null;
+  return hasAnyPeerUrl(others, change.peerURLs) ? 'MEMBER_URL_EXISTS' : null;
 }
 
 /** Whether one of `members` has one of these peer URLs. */
-export function hasAnyOf(members: readonly MemberRecord[], urls: readonly string[]): boolean {
+export function hasAnyPeerUrl(members: readonly MemberRecord[], urls: readonly string[]): boolean {
   return members.some((member) => member.peerURLs.some((url) => urls.includes(url)));
 }
 
@@ -196,6 +208,8 @@ export function changedMembers(
   }
 }
 
+const EMPTY_MEMBER = Member.decode(EMPTY);
+
 const KINDS = {
   add: Kind.ADD,
   promote: Kind.PROMOTE,
@@ -216,28 +230,16 @@ export function memberChangeMessage(change: MemberChange): MemberChangeCommand {
     return { kind: Kind.MOVE_VOTES, member: undefined, reason, voters };
   }
   const { kind, reason = '', ...member } = change;
-  const unused = {
-    name: '',
-    peerURLs: [],
-    clientURLs: [],
-    isLearner: false,
-    isRemoved: false,
-    commandVersion: 0,
-    incarnation: undefined,
-    management: undefined,
-    zone: '',
-    votersOption: 0,
-  };
-  return { kind: KINDS[kind], member: { ...unused, ...member }, reason, voters: [] };
+  return { kind: KINDS[kind], member: { ...EMPTY_MEMBER, ...member }, reason, voters: [] };
 }
 
 /** @throws MalformedMessageError, KvError KV_NOT_CAPABLE for an unknown kind */
 export function decodeMemberChange(request: Uint8Array): MemberChange {
-  return memberChangeOf(MemberChangeCommand.decode(request));
+  return parseMemberChange(MemberChangeCommand.decode(request));
 }
 
 /** @throws KvError KV_NOT_CAPABLE for an unknown kind */
-export function memberChangeOf(command: MemberChangeCommand): MemberChange {
+export function parseMemberChange(command: MemberChangeCommand): MemberChange {
   const change = changeWithoutReason(command);
   return command.reason === '' ? change : { ...change, reason: command.reason };
 }
@@ -275,25 +277,24 @@ function changeWithoutReason({ kind, member, voters }: MemberChangeCommand): Mem
 export class MemberTable {
   readonly #members = new Map<bigint, MemberRecord>();
   readonly #removed = new Set<bigint>();
-  #commandVersion: number;
   /** Members that have changed since takeWrites(). */
   readonly #changed = new Set<bigint>();
-  #timeline: TimelineRecord;
-  #settings: ClusterSettings;
 
+  /**
+   * @param commandVersion the version that the cluster may use, which is the lowest version that
+   *   any member has published, including learners. It never decreases, because the log may already
+   *   contain commands of this version
+   */
   constructor(
     records: readonly Member[],
-    commandVersion: number,
-    timeline: TimelineRecord,
-    settings = NO_SETTINGS,
+    public commandVersion: number,
+    public timeline: TimelineRecord,
+    public settings = NO_SETTINGS,
   ) {
     for (const { isRemoved, ...member } of records) {
       if (isRemoved) this.#removed.add(member.id);
       else this.#members.set(member.id, member);
     }
-    this.#commandVersion = commandVersion;
-    this.#timeline = timeline;
-    this.#settings = settings;
   }
 
   /** The number of records in the store. */
@@ -305,30 +306,13 @@ export class MemberTable {
     return this.#removed;
   }
 
-  /**
-   * The command version that the cluster may use, which is the lowest version that any member has
-   * published, including learners. It never decreases, because the log may already contain commands
-   * of this version.
-   */
-  get commandVersion(): number {
-    return this.#commandVersion;
-  }
-
-  get timeline(): TimelineRecord {
-    return this.#timeline;
-  }
-
   /** Sets the timeline id, unless it is already set. */
   setTimelineId(id: bigint): void {
-    if (this.#timeline.id === 0n) this.#timeline = { ...this.#timeline, id };
-  }
-
-  get settings(): ClusterSettings {
-    return this.#settings;
+    if (this.timeline.id === 0n) this.timeline = { ...this.timeline, id };
   }
 
   setVoterCount(voters: number): void {
-    this.#settings = { ...this.#settings, voters };
+    this.settings = { ...this.settings, voters };
   }
 
   get(id: bigint): MemberRecord | undefined {
@@ -364,10 +348,9 @@ export class MemberTable {
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
     // Uses the command version from before this entry, because an older build also applies the
     // entry that raises the version.
-    const options = this.#commandVersion >= SETTINGS_VERSION && { zone, votersOption };
+    const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
-    this.#raiseCommandVersion();
-    this.#settings = settingsAfter(this.#settings, this.list());
+    this.#onMembersChanged();
   }
 
   /**
@@ -377,25 +360,27 @@ export class MemberTable {
    *   about the members
    */
   change(change: MemberChange): void {
-    const problem = problemOf(change, this.#membership(), Infinity);
-    if (problem !== null && problem !== 'urlExists') {
+    const members = this.list();
+    const problem = findChangeProblem(change, { members, removed: this.#removed }, Infinity);
+    if (problem !== null && problem !== 'MEMBER_URL_EXISTS') {
       throw new Error(`the change "${changeText(change)}" is not possible: ${problem}`);
     }
     const ids = change.kind === 'moveVotes' ? this.#members.keys() : [change.id];
     for (const id of ids) this.#changed.add(id);
     if (change.kind === 'remove') this.#removed.add(change.id);
-    const changed = changedMembers(this.list(), change);
     this.#members.clear();
-    for (const member of changed) this.#members.set(member.id, member);
-    this.#raiseCommandVersion(); // the last member with an older version may have been removed
-    this.#settings = settingsAfter(this.#settings, changed);
+    for (const member of changedMembers(members, change)) this.#members.set(member.id, member);
+    this.#onMembersChanged();
   }
 
-  #raiseCommandVersion(): void {
-    const published = [...this.#members.values()].map(({ commandVersion = 0 }) => commandVersion);
+  /** The last member with an older version or another `--voters` may have changed or gone. */
+  #onMembersChanged(): void {
+    const members = [...this.#members.values()];
+    const published = members.map(({ commandVersion = 0 }) => commandVersion);
     if (published.length > 0) {
-      this.#commandVersion = Math.max(this.#commandVersion, Math.min(...published));
+      this.commandVersion = Math.max(this.commandVersion, Math.min(...published));
     }
+    this.settings = settingsAfter(this.settings, members);
   }
 
   /** Returns the changes since the last call, to be written to the store. */
@@ -407,9 +392,5 @@ export class MemberTable {
     });
     this.#changed.clear();
     return writes;
-  }
-
-  #membership(): MemberList {
-    return { members: [...this.#members.values()], removed: this.#removed };
   }
 }

@@ -41,8 +41,6 @@ export const NEVER_COMPACTED = -1;
  */
 export class Mvcc {
   #revision: number;
-  /** Reads below this revision fail. Only the command `compact` changes it. It never decreases. */
-  compactRevision: number;
   /** Counters for metrics since the store was opened. Include changes that were rolled back. */
   readonly counts = { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0, compacted: 0 };
   /** The number of changes at the next revision that are not committed yet. */
@@ -58,10 +56,10 @@ export class Mvcc {
     /** The lease table tracks the attached keys, so put() and delete() update it. */
     readonly leases: LeaseTable,
     revision: number,
-    compactRevision: number,
+    /** Reads below this revision fail. Only the command `compact` raises it. It never falls. */
+    public compactRevision: number,
   ) {
     this.#revision = revision;
-    this.compactRevision = compactRevision;
   }
 
   /** The current revision, which is the revision of the last command that changed a key. */

@@ -4,6 +4,7 @@ import {
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
 } from '../rpc/generated/etcdserverpb.js';
+import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { EMPTY } from '../rpc/message.js';
 import { compacted, futureRevision } from './errors.js';
 import { endOf, type KeyString } from './key.js';
@@ -11,7 +12,7 @@ import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
 import { sortInSteps, StepBudget, type Steps } from './steps.js';
-import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
+import { encodeKeyValue } from './wire/key-value.js';
 import { encodeRangeBody, joinInSteps } from './wire/responses.js';
 
 const EMPTY_RANGE: Buffer = encodeRangeBody([], false, 0);
@@ -105,7 +106,7 @@ class CompleteRead implements SteppedRange {
  * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
  */
 export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
-  const at = readRevision(mvcc, request.revision);
+  const at = resolveRevision(mvcc, request.revision);
   if (request.rangeEnd === '') {
     mvcc.counts.ranges++;
     return new CompleteRead({ revision: mvcc.revision, body: readOne(mvcc, request, at) });
@@ -119,7 +120,7 @@ export function openRange(mvcc: Mvcc, request: RangeRequest): SteppedRange {
 }
 
 /** The revision at which a range is read. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
-function readRevision(mvcc: Mvcc, requested: number): number {
+export function resolveRevision(mvcc: Mvcc, requested: number): number {
   if (requested > mvcc.revision) throw futureRevision(requested, mvcc.revision);
   if (requested <= 0) return mvcc.revision;
   if (requested < mvcc.compactRevision) throw compacted(requested, mvcc.compactRevision);
@@ -141,13 +142,8 @@ export function readRange(
   limit: ReplyLimit,
   budget: StepBudget,
 ): Steps<Buffer> {
-  return new RangeRead(
-    mvcc,
-    request,
-    request.revision > 0 ? request.revision : current,
-    limit,
-    budget,
-  ).run();
+  const at = request.revision > 0 ? request.revision : current;
+  return new RangeRead(mvcc, request, at, limit, budget).run();
 }
 
 function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
@@ -155,7 +151,7 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
   const position = history?.livePositionAt(at) ?? -1;
   if (history === undefined || position < 0) return EMPTY_RANGE;
   if (request.countOnly || !passesFilters(request, history, position)) return ONE_KEY;
-  return encodeRangeBody([keyValueOf(mvcc, request, request.key, history, position)], false, 1);
+  return encodeRangeBody([readKeyValue(mvcc, request, request.key, history, position)], false, 1);
 }
 
 /** Up to this limit, inserting each key at its place is faster than sorting all of them. */
@@ -304,7 +300,7 @@ class RangeRead {
         return history.main(position);
       case SortTarget.VALUE:
         this.budget.spend(history.bytes(position), 0);
-        return Buffer.from(decodeKeyValue(this.mvcc.read(history, position)).value);
+        return Buffer.from(KeyValue.decode(this.mvcc.read(history, position)).value);
       default:
         return this.#scanCount; // the scan is in key order
     }
@@ -325,7 +321,7 @@ class RangeRead {
   #add(key: KeyString, history: KeyHistory, position: number): void {
     this.#more = this.request.limit > 0 && this.#addedKeys === this.request.limit;
     if (this.#more) return;
-    const kv = keyValueOf(this.mvcc, this.request, key, history, position);
+    const kv = readKeyValue(this.mvcc, this.request, key, history, position);
     this.limit.spend(kv.length + FIELD_BYTES);
     this.budget.spend(kv.length);
     if (this.#kvsBytes >= ENCODE_AFTER_BYTES || this.#kvs.length >= ENCODE_AFTER_KEYS) {
@@ -380,7 +376,7 @@ export function hasFilters(request: RangeRequest): boolean {
  * The encoded KeyValue for the response. As in etcd, `keys_only` also omits the lease, unless the
  * keys are sorted by value.
  */
-function keyValueOf(
+function readKeyValue(
   mvcc: Mvcc,
   request: RangeRequest,
   key: KeyString,
@@ -389,7 +385,7 @@ function keyValueOf(
 ): Buffer {
   if (!request.keysOnly) return mvcc.read(history, position, request.rangeEnd !== '');
   if (request.sortTarget !== SortTarget.VALUE) return keyFromIndex(key, history, position);
-  return keyFromIndex(key, history, position, decodeKeyValue(mvcc.read(history, position)).lease);
+  return keyFromIndex(key, history, position, KeyValue.decode(mvcc.read(history, position)).lease);
 }
 
 function keyFromIndex(key: KeyString, history: KeyHistory, position: number, lease = 0n): Buffer {
@@ -436,7 +432,7 @@ export interface RangePart {
  * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
  */
 export function readRangePart(mvcc: Mvcc, request: RangeRequest): RangePart {
-  const at = readRevision(mvcc, request.revision);
+  const at = resolveRevision(mvcc, request.revision);
   const maxKeys = Math.min(request.limit > 0 ? request.limit : Infinity, PART_KEYS);
   const kvs: Buffer[] = [];
   let visited = 0;

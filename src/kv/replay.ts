@@ -1,5 +1,5 @@
 import { MAX_UNFLUSHED_BYTES } from '../lib/limits.js';
-import { decodeOrRefuse } from './commands.js';
+import { decodeEntry } from './commands.js';
 import type { KvStateMachine } from './state-machine.js';
 
 /**
@@ -20,7 +20,7 @@ export async function replay(
   let kv = first;
   for (const { index, term, payload } of entries) {
     requireVersion(kv.commandVersion);
-    const command = payload.length === 0 ? null : decodeOrRefuse(payload);
+    const command = decodeEntry(payload);
     if (command === null || command instanceof Error) kv.applyNoop(index, term);
     else kv.beginApply(index, term, command, Infinity);
     while (kv.isApplying) kv.continueApply(Infinity);

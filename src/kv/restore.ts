@@ -26,7 +26,7 @@ export function blockKey(block: number): Buffer {
   return key;
 }
 
-export function* removalsOf({ receivedBytes }: Upload): Iterable<KvWrite> {
+export function* blockRemovals({ receivedBytes }: Upload): Iterable<KvWrite> {
   for (let block = 0; block * BLOCK_BYTES < receivedBytes; block++) {
     yield { table: 'upload', key: blockKey(block), value: null };
   }
@@ -85,7 +85,7 @@ export class RestoreTable {
   /** Discards the upload if its lease no longer exists. Must be called after each command. */
   endWithLease(): void {
     if (this.upload === undefined || this.leases.find(this.upload.id)) return;
-    for (const removal of removalsOf(this.upload)) this.#writes.push(removal);
+    for (const removal of blockRemovals(this.upload)) this.#writes.push(removal);
     this.upload = undefined;
   }
 
@@ -97,7 +97,9 @@ export class RestoreTable {
 
   #begin({ id, sizeBytes, backupTimelineId }: RestoreRequest, grantIndex: number): void {
     if (this.upload !== undefined) {
-      throw restoreRefused('another one is under way; `raftkv snapshot cancel-restore` ends it');
+      throw restoreRefused(
+        'another restore is in progress; `raftkv snapshot cancel-restore` ends it',
+      );
     }
     if (id <= 0n) throw restoreRefused('its id must be positive');
     const lease = { id, ttlSeconds: RESTORE_TTL_SECONDS, grantIndex, remainingSeconds: 0 };
@@ -109,7 +111,8 @@ export class RestoreTable {
     const end = offset + data.length;
     if (end <= upload.receivedBytes) return;
     if (offset !== upload.receivedBytes || offset % BLOCK_BYTES !== 0 || end > upload.sizeBytes) {
-      throw restoreRefused(`it got bytes ${offset} to ${end} after ${upload.receivedBytes}`);
+      const expected = `expected bytes from ${upload.receivedBytes} on`;
+      throw restoreRefused(`received bytes ${offset} to ${end}, but ${expected}`);
     }
     for (let at = 0; at < data.length; at += BLOCK_BYTES) {
       const key = blockKey((offset + at) / BLOCK_BYTES);

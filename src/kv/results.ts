@@ -1,4 +1,4 @@
-import { type KvError, replyTooLarge } from './errors.js';
+import { KvError } from './errors.js';
 
 /**
  * The result of a command or a read: a response message without its header. The header is field 1
@@ -38,6 +38,10 @@ export class ReplyLimit {
   /** @throws KvError KV_REPLY_TOO_LARGE */
   spend(bytes: number): void {
     this.#left -= bytes;
-    if (this.#left < 0) throw replyTooLarge(this.limitBytes);
+    if (this.#left >= 0) return;
+    throw new KvError(
+      'KV_REPLY_TOO_LARGE',
+      `the response would be larger than ${this.limitBytes} bytes`,
+    );
   }
 }

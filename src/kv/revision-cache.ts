@@ -41,7 +41,7 @@ export class RevisionCache {
 
   /** Returns a view, which keeps its whole segment in memory. */
   get(main: number, sub: number): Buffer | undefined {
-    const address = this.#slots?.[slotOf(main, sub, this.#slots.length)];
+    const address = this.#slots?.[findSlot(main, sub, this.#slots.length)];
     if (address === undefined) return undefined;
     const number = Math.floor(address / this.#segmentBytes);
     if (number <= this.#newest - SEGMENTS) return undefined;
@@ -63,7 +63,7 @@ export class RevisionCache {
     const at = this.#segmentBytes - this.#freeBytes;
     this.#freeBytes -= size;
     this.#slots ??= new Float64Array(Math.ceil(this.maxBytes / BYTES_PER_SLOT));
-    this.#slots[slotOf(main, sub, this.#slots.length)] = this.#newest * this.#segmentBytes + at;
+    this.#slots[findSlot(main, sub, this.#slots.length)] = this.#newest * this.#segmentBytes + at;
     segment.writeDoubleLE(main, at);
     segment.writeUInt32LE(sub, at + 8);
     segment.writeUInt32LE(record.length, at + 12);
@@ -79,7 +79,7 @@ export class RevisionCache {
   }
 }
 
-function slotOf(main: number, sub: number, slots: number): number {
+function findSlot(main: number, sub: number, slots: number): number {
   const fraction = (Math.imul(main, GOLDEN_RATIO_32) >>> 0) / 2 ** 32;
   return (Math.floor(fraction * slots) + sub) % slots;
 }

@@ -145,10 +145,10 @@ export class RevisionChunks {
    * Bytes that the store needs for the chunks that start from `from` up to but not including `to`.
    */
   storedBytes(from: Revision, to: Revision): number {
-    const last = this.#positionOf(to.main, to.sub - 1);
+    const last = this.#findPosition(to.main, to.sub - 1);
     let bytes = 0;
     for (
-      let position = this.#positionOf(from.main, from.sub - 1) + STRIDE;
+      let position = this.#findPosition(from.main, from.sub - 1) + STRIDE;
       position <= last;
       position += STRIDE
     ) {
@@ -165,7 +165,7 @@ export class RevisionChunks {
    * @throws when the store is damaged
    */
   find(main: number, sub: number): Buffer | null {
-    const position = this.#positionOf(main, sub);
+    const position = this.#findPosition(main, sub);
     if (position < 0 || this.#keys[position + COUNT] === 0) return null;
     if (this.#last?.position !== position) this.#last = { position, chunk: this.#read(position) };
     return this.findInLast(main, sub);
@@ -192,7 +192,7 @@ export class RevisionChunks {
   *writes(added: Iterable<StoredChange>, removed: readonly Revision[]): Iterable<KvWrite> {
     this.#replaced.clear();
     if (this.#deletedChunks * STRIDE > this.#end / 2) this.#forgetDeleted();
-    const byChunk = groupBy(removed, ({ main, sub }) => this.#positionOf(main, sub));
+    const byChunk = groupBy(removed, ({ main, sub }) => this.#findPosition(main, sub));
     // LevelDB is faster when the writes are in key order.
     for (const position of Uint32Array.from(byChunk.keys()).sort()) {
       yield* this.#remove(position, byChunk.get(position)!);
@@ -255,7 +255,7 @@ export class RevisionChunks {
   }
 
   /** The last chunk that starts at or before a revision; negative if there is none. */
-  #positionOf(main: number, sub: number): number {
+  #findPosition(main: number, sub: number): number {
     const keys = this.#keys;
     let low = 0;
     for (let high = this.#end / STRIDE; low < high;) {

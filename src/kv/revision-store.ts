@@ -50,11 +50,11 @@ type Unflushed = Buffer | KeyString;
  */
 type UnflushedRevision = Unflushed | Unflushed[];
 
-function listOf(revision: UnflushedRevision = []): Unflushed[] {
+function toList(revision: UnflushedRevision = []): Unflushed[] {
   return Array.isArray(revision) ? revision : [revision];
 }
 
-function recordOf(unflushed: Unflushed, main: number): Buffer {
+function toRecord(unflushed: Unflushed, main: number): Buffer {
   return typeof unflushed === 'string' ? encodeDeletion(unflushed, main) : unflushed;
 }
 
@@ -70,7 +70,7 @@ export interface RevisionBatch {
  * Encodes each change only when it is needed, because encoding all of them at once would take
  * several times the memory of the records.
  */
-function* changesOf(
+function* encodeChanges(
   revisions: readonly UnflushedRevision[],
   from: number,
   removals: readonly Revision[],
@@ -80,11 +80,11 @@ function* changesOf(
     removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`),
   );
   for (let place = 0; place < revisions.length; place++) {
-    const records = listOf(revisions[place]);
+    const records = toList(revisions[place]);
     const main = from + place;
     for (let sub = 0; sub < records.length; sub++) {
       if (removed.size === 0 || !removed.has(`${main}.${sub}`)) {
-        yield { main, sub, kv: recordOf(records[sub]!, main) };
+        yield { main, sub, kv: toRecord(records[sub]!, main) };
       }
     }
   }
@@ -99,7 +99,11 @@ function* changesOf(
  * written, so a record can be read throughout its flush.
  */
 export class RevisionStore implements RecordTotals {
-  readonly #chunks: RevisionChunks;
+  /** The number and the size of all records, including unflushed ones. */
+  count: number;
+  bytes: number;
+  /** The size of the largest record so far. It does not decrease when a record is removed. */
+  largestBytes: number;
   readonly #smallRecords: RevisionCache;
   readonly #largeRecords: RevisionCache;
   /** The records from revision #unflushedFrom on, by revision and then by sub-revision. */
@@ -111,9 +115,6 @@ export class RevisionStore implements RecordTotals {
   #batchBytes = 0;
   /** Revisions to remove from the store. */
   #removals: Revision[] = [];
-  #count: number;
-  #bytes: number;
-  #largestBytes: number;
 
   /**
    * @param revision the last revision in the store
@@ -121,40 +122,24 @@ export class RevisionStore implements RecordTotals {
    *   instead
    */
   constructor(
-    chunks: RevisionChunks,
+    private readonly chunks: RevisionChunks,
     revision: number,
     totals: RecordTotals,
     cacheBytes: number,
     private readonly onDamage: (error: Error) => Error = (error) => error,
   ) {
-    this.#chunks = chunks;
     this.#unflushedFrom = revision + 1;
     this.#untakenFrom = revision + 1;
-    this.#count = totals.count;
-    this.#bytes = totals.bytes;
-    this.#largestBytes = totals.largestBytes;
+    this.count = totals.count;
+    this.bytes = totals.bytes;
+    this.largestBytes = totals.largestBytes;
     this.#smallRecords = new RevisionCache(cacheBytes);
     this.#largeRecords = new RevisionCache(LARGE_RECORDS_PART * cacheBytes);
   }
 
-  /** The number of records, including unflushed ones. */
-  get count(): number {
-    return this.#count;
-  }
-
-  /** The size of all records, including unflushed ones. */
-  get bytes(): number {
-    return this.#bytes;
-  }
-
-  /** The size of the largest record so far. It does not decrease when a record is removed. */
-  get largestBytes(): number {
-    return this.#largestBytes;
-  }
-
   /** See RevisionChunks.storedBytes. */
   storedBytes(from: Revision, to: Revision): number {
-    return this.#chunks.storedBytes(from, to);
+    return this.chunks.storedBytes(from, to);
   }
 
   /**
@@ -177,9 +162,9 @@ export class RevisionStore implements RecordTotals {
     if (Array.isArray(records)) records.push(record);
     else this.#unflushed[position] = records === undefined ? record : [records, record];
     this.#untakenBytes += bytes;
-    this.#bytes += bytes;
-    this.#largestBytes = Math.max(this.#largestBytes, bytes);
-    this.#count++;
+    this.bytes += bytes;
+    this.largestBytes = Math.max(this.largestBytes, bytes);
+    this.count++;
   }
 
   /**
@@ -190,20 +175,20 @@ export class RevisionStore implements RecordTotals {
    */
   find(main: number, sub: number): Buffer | null {
     if (main < this.#unflushedFrom) return this.#find(main, sub);
-    const record = listOf(this.#unflushed[main - this.#unflushedFrom])[sub];
-    return record === undefined ? null : recordOf(record, main);
+    const record = toList(this.#unflushed[main - this.#unflushedFrom])[sub];
+    return record === undefined ? null : toRecord(record, main);
   }
 
   /** Removes and returns the last record of the last revision, which must not be in a batch yet. */
   undo(main: number): Buffer {
-    const records = listOf(this.#unflushed[main - this.#unflushedFrom]);
-    const record = recordOf(records.pop()!, main);
+    const records = toList(this.#unflushed[main - this.#unflushedFrom]);
+    const record = toRecord(records.pop()!, main);
     // This also removes a single record, for which `records` is a temporary list.
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
     this.#untakenBytes -= bytes;
-    this.#bytes -= bytes;
-    this.#count--;
+    this.bytes -= bytes;
+    this.count--;
     return record;
   }
 
@@ -218,7 +203,7 @@ export class RevisionStore implements RecordTotals {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
     // A record is cached only if it required a read of the store. The other records of its chunk
     // are cached one at a time, if they are read again later.
-    const known = this.#cached(main, sub) ?? this.#chunks.findInLast(main, sub);
+    const known = this.#cached(main, sub) ?? this.chunks.findInLast(main, sub);
     if (known) return known;
     const record = this.#load(main, sub);
     if (record.length <= MAX_SMALL_RECORD_BYTES) return this.#smallRecords.add(main, sub, record);
@@ -239,21 +224,21 @@ export class RevisionStore implements RecordTotals {
   remove(main: number, sub: number, bytes: number): void {
     this.#removals.push({ main, sub });
     this.#untakenBytes += REMOVAL_BYTES;
-    this.#bytes -= bytes;
-    this.#count--;
+    this.bytes -= bytes;
+    this.count--;
   }
 
   /** All changes since the last batch. */
   takeBatch(): RevisionBatch {
     const end = this.#unflushedFrom + this.#unflushed.length;
     const from = this.#untakenFrom;
-    const added = changesOf(
+    const added = encodeChanges(
       this.#unflushed.slice(from - this.#unflushedFrom),
       from,
       this.#removals,
     );
     const removed = this.#removals.filter(({ main }) => main < from);
-    const writes = this.#chunks.writes(added, removed);
+    const writes = this.chunks.writes(added, removed);
     const bytes = this.#untakenBytes;
     this.#removals = [];
     this.#untakenFrom = end;
@@ -300,7 +285,7 @@ export class RevisionStore implements RecordTotals {
   /** Null: the store has no such record. */
   #find(main: number, sub: number): Buffer | null {
     try {
-      return this.#chunks.find(main, sub);
+      return this.chunks.find(main, sub);
     } catch (thrown) {
       throw this.onDamage(asError(thrown));
     }

@@ -61,8 +61,6 @@ export class KvStateMachine {
   readonly #changes: ChangeLog;
   readonly #compaction: Compaction;
   readonly #members: MemberTable;
-  readonly #auth: AuthStore;
-  readonly #alarms: AlarmTable;
   readonly #tables: Tables;
   #appliedIndex: number;
   #appliedTerm: number;
@@ -97,9 +95,9 @@ export class KvStateMachine {
     const auth = new AuthStore(await loadTable(store, 'auth', decodeAuthRecord));
     const storedAlarms = await loadTable(store, 'alarm', decodeAlarmRecord);
     const alarms = new AlarmTable(storedAlarms, state.automaticRestore);
-    const held = { count: state.revisionRecords, bytes, largestBytes };
+    const totals = { count: state.revisionRecords, bytes, largestBytes };
     const { cacheBytes = CACHE_BYTES, onDamage = (error: Error) => error } = options;
-    const records = new RevisionStore(chunks, state.revision, held, cacheBytes, onDamage);
+    const records = new RevisionStore(chunks, state.revision, totals, cacheBytes, onDamage);
     const mvcc = new Mvcc(index, records, leases, state.revision, state.compactRevision);
     const restore = new RestoreTable(state.upload, state.timelineRestores, leases);
     return new KvStateMachine(store, state, mvcc, { members, auth, alarms, restore }, onDamage);
@@ -107,7 +105,7 @@ export class KvStateMachine {
 
   /** Gives tests access to the private tables. No other code may call it. */
   static inspect(machine: KvStateMachine) {
-    return { mvcc: machine.#mvcc, auth: machine.#auth };
+    return { mvcc: machine.#mvcc, auth: machine.#tables.auth };
   }
 
   private constructor(
@@ -123,8 +121,6 @@ export class KvStateMachine {
     this.#changes = new ChangeLog(mvcc);
     this.#compaction = new Compaction(mvcc, state.finishedCompactRevision);
     this.#members = tables.members;
-    this.#auth = tables.auth;
-    this.#alarms = tables.alarms;
     this.#tables = tables;
     this.#appliedIndex = this.#flushedIndex = state.appliedIndex;
     this.#appliedTerm = state.appliedTerm;
@@ -154,7 +150,7 @@ export class KvStateMachine {
 
   /** The history of the keys. */
   get changes(): ChangeLog {
-    this.#expectSound();
+    this.#throwIfFailed();
     return this.#changes;
   }
 
@@ -205,11 +201,11 @@ export class KvStateMachine {
   }
 
   get auth(): AuthView & { listener: AuthListener | null } {
-    return this.#auth;
+    return this.#tables.auth;
   }
 
   get alarms(): Pick<AlarmTable, 'list' | 'find' | 'has' | 'automaticRestore'> {
-    return this.#alarms;
+    return this.#tables.alarms;
   }
 
   /** The id of the restore in progress, which is also the id of its lease. */
@@ -227,7 +223,7 @@ export class KvStateMachine {
 
   /** Returns the permission checker for `caller`, or null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null {
-    return callerPermissions(this.#auth, caller, this.#mvcc.leases);
+    return callerPermissions(this.#tables.auth, caller, this.#mvcc.leases);
   }
 
   /**
@@ -314,7 +310,7 @@ export class KvStateMachine {
   }
 
   continueApply(maxKeys: number): ApplyOutcome | null {
-    this.#expectSound();
+    this.#throwIfFailed();
     if (this.#applying === null) throw new Error('no command is being applied');
     this.#budget.renew(maxKeys);
     return this.#applying.next().value ?? null;
@@ -344,19 +340,19 @@ export class KvStateMachine {
    * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
   openRange(request: RangeRequest): SteppedRange {
-    this.#expectSound();
+    this.#throwIfFailed();
     return openRange(this.#mvcc, request);
   }
 
   /** Reads the first part of a range. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
   rangePart(request: RangeRequest): RangePart {
-    this.#expectSound();
+    this.#throwIfFailed();
     return readRangePart(this.#mvcc, request);
   }
 
   /** Executes a read-only transaction in steps, like openRange(). */
   openTxn(request: TxnRequest): SteppedRange {
-    this.#expectSound();
+    this.#throwIfFailed();
     return openReadOnlyTxn(this.#mvcc, request);
   }
 
@@ -373,7 +369,7 @@ export class KvStateMachine {
    * Hashes the keys in steps, like openRange(). @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
   openHash(revision: number): HashRead {
-    this.#expectSound();
+    this.#throwIfFailed();
     return new HashRead(this.#mvcc, revision);
   }
 
@@ -385,12 +381,12 @@ export class KvStateMachine {
    * @returns whether work remains
    */
   compactionStep(maxKeys: number): boolean {
-    this.#expectSound();
+    this.#throwIfFailed();
     if (!this.isApplying) this.#compaction.step(maxKeys);
     return this.#compaction.hasWork;
   }
 
-  get compaction(): Pick<Compaction, 'hasWork' | 'finished' | 'flushed'> {
+  get compaction(): Readonly<Pick<Compaction, 'hasWork' | 'finished' | 'flushed'>> {
     return this.#compaction;
   }
 
@@ -402,19 +398,15 @@ export class KvStateMachine {
    * @throws the error of the store. The member must stop, and every later flush fails too
    */
   async flush(): Promise<void> {
-    this.#expectSound();
+    this.#throwIfFailed();
     if (this.isApplying) {
       throw new Error('a command is being applied, its changes must not be written yet');
     }
     const state = this.#currentState();
     const batch = this.#mvcc.records.takeBatch();
-    const others = [
-      ...this.#members.takeWrites(),
-      ...this.#mvcc.leases.takeWrites(),
-      ...this.#auth.takeWrites(),
-      ...this.#alarms.takeWrites(),
-      ...this.#tables.restore.takeWrites(),
-    ];
+    const { members, auth, alarms, restore } = this.#tables;
+    const tables = [members, this.#mvcc.leases, auth, alarms, restore];
+    const others = tables.flatMap((table) => table.takeWrites());
     try {
       await this.#store.write(joined(batch.writes, others, [stateWrite(state)]));
     } catch (error) {
@@ -460,17 +452,17 @@ export class KvStateMachine {
       ...timelineFields(this.timeline),
       ...this.settings,
       upload: this.#tables.restore.upload,
-      automaticRestore: this.#alarms.automaticRestore,
+      automaticRestore: this.#tables.alarms.automaticRestore,
     };
   }
 
   #expectNext(index: number): void {
-    this.#expectSound();
+    this.#throwIfFailed();
     if (index === this.#appliedIndex + 1) return;
     throw new Error(`entry ${index} cannot be applied after entry ${this.#appliedIndex}`);
   }
 
-  #expectSound(): void {
+  #throwIfFailed(): void {
     if (this.#failure !== null) throw this.#failure;
   }
 

@@ -10,7 +10,7 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
 import { endOf, type KeyRange, type KeyString } from './key.js';
-import type { KeyHistory, KeyIndex } from './key-index.js';
+import type { KeyIndex } from './key-index.js';
 import { hasFilters } from './range.js';
 import type { RecordTotals } from './revision-store.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -64,7 +64,7 @@ export interface WriteCost {
 /** What a write would cost now. */
 export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals): WriteCost {
   if ('ignoreValue' in write) {
-    const copiedBytes = write.ignoreValue ? copiedBytesOf(index, write.key) : 0;
+    const copiedBytes = write.ignoreValue ? recordBytes(index, write.key) : 0;
     return { copiedBytes, visitedKeys: 0, readBytes: 0, refusal: null };
   }
   const txn: TxnRequest =
@@ -85,10 +85,9 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
   return { copiedBytes, visitedKeys, readBytes, refusal };
 }
 
-/** The size of the value that a put with `ignore_value` copies, with its key. */
-function copiedBytesOf(index: KeyIndex, key: KeyString): number {
-  const history = index.find(key);
-  return history?.isLive === true ? history.bytes(history.newest) : 0;
+/** The size of a key's record, or 0 if the key does not exist. By default, its current record. */
+function recordBytes(index: KeyIndex, key: KeyString, revision = Infinity): number {
+  return index.find(key)?.liveBytesAt(revision) ?? 0;
 }
 
 /**
@@ -109,7 +108,7 @@ export function refusalOfTxn(
 function costlyParts(txn: TxnRequest): number {
   let ranges = 0;
   for (const { rangeEnd } of txn.compare) if (rangeEnd !== '') ranges++;
-  return ranges + dearerBranch(txn, costlyPartsOfOperation);
+  return ranges + costlierBranch(txn, costlyPartsOfOperation);
 }
 
 function costlyPartsOfOperation(request: RequestOp['request']): number {
@@ -160,21 +159,21 @@ class TxnCost {
   }
 
   #copiedBy(txn: TxnRequest): number {
-    return dearerBranch(txn, (request) => {
+    return costlierBranch(txn, (request) => {
       if (request?.case === 'requestTxn') return this.#copiedBy(request.value);
       const isCopy = request?.case === 'requestPut' && request.value.ignoreValue;
-      return isCopy ? copiedBytesOf(this.index, request.value.key) : 0;
+      return isCopy ? recordBytes(this.index, request.value.key) : 0;
     });
   }
 
   #visitedBy(txn: TxnRequest): number {
     let keys = 0;
     for (const compare of txn.compare) keys += this.#keysIn(compare);
-    const operations = dearerBranch(txn, (request) => {
+    const operations = costlierBranch(txn, (request) => {
       if (request?.case === 'requestTxn') return this.#visitedBy(request.value);
       if (request?.case === 'requestDeleteRange') return this.#keysIn(request.value);
       return request?.case === 'requestRange'
-        ? this.#keysIn(request.value, this.isCounted ? lastVisitOf(request.value) : Infinity)
+        ? this.#keysIn(request.value, this.isCounted ? maxVisitedKeys(request.value) : Infinity)
         : 0;
     });
     return keys + operations;
@@ -208,7 +207,7 @@ class ValueReads {
         bytes += this.#bytesIn(compare);
       }
     }
-    return bytes + dearerBranch(txn, (request) => this.#ofOperation(request));
+    return bytes + costlierBranch(txn, (request) => this.#ofOperation(request));
   }
 
   #ofOperation(request: RequestOp['request']): number {
@@ -217,7 +216,7 @@ class ValueReads {
         return this.of(request.value);
       case 'requestPut': {
         const { key, prevKv, ignoreLease } = request.value;
-        return prevKv || ignoreLease ? copiedBytesOf(this.index, key) : 0;
+        return prevKv || ignoreLease ? recordBytes(this.index, key) : 0;
       }
       case 'requestDeleteRange':
         return request.value.prevKv ? this.#bytesIn(request.value) : 0;
@@ -232,22 +231,23 @@ class ValueReads {
     const { countOnly, keysOnly, sortTarget, limit, revision } = range;
     const readsAll = sortTarget === SortTarget.VALUE;
     if (countOnly || (keysOnly && !readsAll)) return 0;
-    return this.#bytesIn(range, revision, limit > 0 && !readsAll ? limit : Infinity);
+    const maxValues = limit > 0 && !readsAll ? limit : Infinity;
+    return this.#bytesIn(range, revision > 0 ? revision : Infinity, maxValues);
   }
 
   /**
    * If a range has too many keys to measure, it is assumed to hold all values of the store. If the
    * range has a limit, each of its values is assumed to be as large as the largest one measured.
    */
-  #bytesIn({ key, rangeEnd }: KeyRange, revision = 0, maxValues = Infinity): number {
-    if (rangeEnd === '') return bytesAt(this.index.find(key), revision);
+  #bytesIn({ key, rangeEnd }: KeyRange, revision = Infinity, maxValues = Infinity): number {
+    if (rangeEnd === '') return recordBytes(this.index, key, revision);
     const mostBytes = maxValues * this.records.largestBytes;
     if (mostBytes <= UNMEASURED_BYTES) return mostBytes;
     this.#keysLeft = Math.max(this.#keysLeft, MEASURED_KEYS_OF_RANGE);
     let sum = 0;
     let largest = 0;
     this.index.visit(key, endOf(key, rangeEnd), (_key, history) => {
-      const bytes = bytesAt(history, revision);
+      const bytes = history.liveBytesAt(revision);
       sum += bytes;
       largest = Math.max(largest, bytes);
       return --this.#keysLeft < 0;
@@ -257,13 +257,10 @@ class ValueReads {
   }
 }
 
-/** The size of a key's record at `revision`, which is the current one if 0. */
-function bytesAt(history: KeyHistory | undefined, revision: number): number {
-  const position = history?.livePositionAt(revision > 0 ? revision : Infinity) ?? -1;
-  return history === undefined || position < 0 ? 0 : history.bytes(position);
-}
-
-function dearerBranch(txn: TxnRequest, costOf: (request: RequestOp['request']) => number): number {
+function costlierBranch(
+  txn: TxnRequest,
+  costOf: (request: RequestOp['request']) => number,
+): number {
   let success = 0;
   let failure = 0;
   for (const { request } of txn.success) success += costOf(request);
@@ -275,7 +272,7 @@ function dearerBranch(txn: TxnRequest, costOf: (request: RequestOp['request']) =
  * Returns the number of existing keys after which a range stops scanning. A range at an older
  * revision never stops early, because the index counts keys only at the current revision.
  */
-function lastVisitOf(range: RangeRequest): number {
+function maxVisitedKeys(range: RangeRequest): number {
   if (range.revision > 0) return Infinity;
   if (range.countOnly) return 0;
   const isInKeyOrder = range.sortTarget === SortTarget.KEY && range.sortOrder !== SortOrder.DESCEND;

@@ -4,17 +4,17 @@ import type {
   RequestOp,
   TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
+import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { isConditionTrue } from './conditions.js';
-import { compacted, emptyOperation, futureRevision, keyNotFound, leaseNotFound } from './errors.js';
+import { compacted, emptyOperation, futureRevision, keyNotFound } from './errors.js';
 import { endOf, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
-import { type LeaseTable, NO_LEASE } from './lease-table.js';
+import { NO_LEASE } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
 import { PinnedRead, readRange, type SteppedRange } from './range.js';
 import { FIELD_BYTES, MAX_TXN_REPLY_BYTES, ReplyLimit } from './results.js';
 import { StepBudget, type Steps } from './steps.js';
 import { refusalOfTxn, withinByteLimit } from './txn-cost.js';
-import { decodeKeyValue } from './wire/key-value.js';
 import { DeleteRangeBody, encodePutBody, TxnBody } from './wire/responses.js';
 
 /** The selected branch of a transaction, with the selected branches of its nested transactions. */
@@ -118,7 +118,7 @@ function checkOperations(mvcc: Mvcc, branch: Branch, start: Revisions): void {
       checkOperations(mvcc, operation.value, start);
     } else if (operation.case === 'requestPut') {
       const { key, ignoreValue, ignoreLease, lease } = operation.value;
-      checkLease(mvcc.leases, lease);
+      if (lease !== NO_LEASE) mvcc.leases.require(lease);
       if ((ignoreValue || ignoreLease) && mvcc.findLive(key) === undefined) throw keyNotFound();
     } else if (operation.case === 'requestRange' && operation.value.revision !== 0) {
       const { revision } = operation.value;
@@ -213,11 +213,6 @@ function* readOnlyTxn(
   return yield* body.finish();
 }
 
-/** The lease of a put must exist. @throws KvError KV_LEASE_NOT_FOUND */
-export function checkLease(leases: LeaseTable, lease: bigint): void {
-  if (lease !== NO_LEASE && leases.find(lease) === undefined) throw leaseNotFound(lease);
-}
-
 /**
  * Puts one key at the next revision.
  *
@@ -238,7 +233,7 @@ export function put(mvcc: Mvcc, request: PutRequest, budget: StepBudget): Buffer
   let { value, lease } = request;
   if (keepsAny) {
     if (previous === null) throw keyNotFound();
-    const kept = decodeKeyValue(previous);
+    const kept = KeyValue.decode(previous);
     if (request.ignoreValue) value = kept.value;
     if (request.ignoreLease) lease = kept.lease;
   }

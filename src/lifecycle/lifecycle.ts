@@ -6,7 +6,7 @@ import { Resources } from '../lib/resources.js';
 import { MemberError } from '../member/errors.js';
 import { Member } from '../member/member.js';
 import { isDamage } from '../member/member-disk.js';
-import { RestartForRepair } from '../member/membership/lost-majority.js';
+import { RestartForRepair } from '../member/repair.js';
 import { LogElsewhereError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
 import { decide } from './decide.js';
@@ -246,7 +246,8 @@ export class Lifecycle<Served> {
         await monitor.checkBeforeStart(signal);
         signal.throwIfAborted();
         monitor.setListed();
-        if (settings.initialCorruptCheck && !loaded.isDamaged) await loaded.compareWithPeers();
+        if (settings.initialCorruptCheck && !loaded.isDamaged)
+          await loaded.corruption.checkBeforeStart();
       },
     });
     this.#resources.add(() => member.stop());
@@ -254,7 +255,7 @@ export class Lifecycle<Served> {
     const stopping = new AbortController();
     const signals = { failed: failed.signal, stopping: stopping.signal };
     const served = await host.serve(member, monitor, signals);
-    this.#resources.add(() => member.handOver());
+    this.#resources.add(() => member.selfManagement.handOver());
     this.#resources.add(() => stopping.abort());
     signal.throwIfAborted();
     this.current = served;

@@ -78,13 +78,13 @@ export class MemberMonitor {
     this.#log = new LimitedLog(logger, () => clock.now());
     this.#isSelfManaged = policy().kind === 'selfManaged';
     this.#startedAt = clock.now();
-    this.#listed = member.peerAddresses();
+    this.#listed = member.knownMembers.peerAddresses();
     this.#unconfirmedPeers = this.#hasMoved ? this.#listed : [];
     this.handshake = new MemberHandshake({
       memberId,
       identity,
       clock,
-      isRemoved: (id) => member.removedIds.has(id),
+      isRemoved: (id) => member.kv().removedMembers.has(id),
       peers: () => this.#peers,
       askForMembers: () => this.#askForMembers(),
       onRepairClaimed: () => (this.#isRepairClaimed = true),
@@ -93,7 +93,7 @@ export class MemberMonitor {
 
   /** The URLs in the member list, unless this member may be a copy. */
   get confirmedUrls(): string[] {
-    return this.#unconfirmedPeers.length > 0 ? [] : urlsIn(this.member.peersAndSelf());
+    return this.#unconfirmedPeers.length > 0 ? [] : urlsIn(this.member.knownMembers.list());
   }
 
   /** Called with the peers in the member list at the start, and after each change. */
@@ -117,11 +117,11 @@ export class MemberMonitor {
       cluster: {
         clusterId: member.clusterId,
         memberId,
-        members: member.peersAndSelf(),
-        removedIds: [...member.removedIds],
-        commandVersion: member.commandVersion,
+        members: member.knownMembers.list(),
+        removedIds: [...member.kv().removedMembers],
+        commandVersion: member.kv().commandVersion,
         timeline: identity.timeline,
-        ancestorAuthVersions: member.ancestorAuthVersions,
+        ancestorAuthVersions: member.kv().timeline.ancestorAuthVersions,
         isLeaderless: !consensus.hasActiveLeader(),
       },
       leaderId: consensus.leaderId ?? 0n,
@@ -200,7 +200,7 @@ export class MemberMonitor {
       const { isLeader } = member;
       const isSettled = this.#observeLeader() && !this.#hasMoved;
       if (isSettled) this.#useMemberList();
-      if (!isLeader) member.reportSecondCluster('');
+      if (!isLeader) member.reporter.secondClusterUrl = '';
       const isNewLeader = isLeader && !wasLeader;
       const isDue = isNewLeader || clock.now() >= routineAt + this.#routineIntervalMs;
       const isRoutine = this.#isSelfManaged && isDue;
@@ -215,7 +215,7 @@ export class MemberMonitor {
       const stay = this.#decide(found);
       if (stay === null) return;
       this.#logWarnings(stay);
-      member.reportRemoval(stay.removalKnownBy);
+      member.repair.removalKnownBy = stay.removalKnownBy;
       if (isRoutine) {
         this.#report(stay, found);
         routineAt = clock.now();
@@ -276,17 +276,17 @@ export class MemberMonitor {
 
   /** The URLs of this member in the member list. */
   get #listedUrls(): string[] {
-    return urlsIn(this.member.peersAndSelf().filter(({ id }) => id === this.member.memberId));
+    return urlsIn(this.member.knownMembers.list().filter(({ id }) => id === this.member.memberId));
   }
 
   get #hasMoved(): boolean {
     const own = { id: this.member.memberId, peerURLs: this.parts.peerURLs };
-    return this.#isSelfManaged && hasMoved(own, this.member.peersAndSelf());
+    return this.#isSelfManaged && hasMoved(own, this.member.knownMembers.list());
   }
 
   /** The unconfirmed peers that discovery has not shown yet. The member does not call them. */
   get #missingPeers(): bigint[] {
-    const { removedIds } = this.member;
+    const removedIds = this.member.kv().removedMembers;
     const listed = this.#unconfirmedPeers.length > 0 ? this.#listed.map(({ id }) => id) : [];
     return listed.filter((id) => !this.#found.has(id) && !removedIds.has(id));
   }
@@ -327,7 +327,7 @@ export class MemberMonitor {
     try {
       // Its own address comes last, because after a restart it would use all listed URLs.
       for (const peer of this.#unconfirmedPeers.length > 0 ? this.#found.values() : []) {
-        if (!hasMoved(peer, member.peersAndSelf())) continue;
+        if (!hasMoved(peer, member.knownMembers.list())) continue;
         await member.membership.change({ kind: 'update', ...peer });
       }
       await member.membership.change({ kind: 'update', id: member.memberId, peerURLs });
@@ -371,16 +371,16 @@ export class MemberMonitor {
     // A member that did not answer may be one of the gaps.
     this.#problems = { gaps, undiscovered: gaps.length === 0 ? undiscovered : [] };
     // One survey is not enough, because a replica may just be starting.
-    member.reportDiscoveryGaps(before?.gaps.length ? gaps.slice(0, MAX_REPORTED_GAPS) : []);
+    member.reporter.discoveryGaps = before?.gaps.length ? gaps.slice(0, MAX_REPORTED_GAPS) : [];
     const lacking = this.#problems.undiscovered.filter((id) => before?.undiscovered.includes(id));
-    member.reportUndiscovered(lacking);
+    member.reporter.undiscoveredIds = lacking;
     this.#isCalm = gaps.length === 0 && lacking.length === undiscovered.length;
     if (lacking.length > 0) {
       const fields = { members: lacking.map(formatId) };
       this.#log.warn('undiscovered', fields, '--join does not show all members; add them to it');
     }
     if (!member.isLeader) return;
-    member.reportSecondCluster(secondCluster?.url ?? '');
+    member.reporter.secondClusterUrl = secondCluster?.url ?? '';
     if (secondCluster === undefined) return;
     this.#log.error(
       'second cluster',

@@ -3,13 +3,12 @@ import type { CallerPermissions } from '../kv/auth/caller-permissions.js';
 import type { Credentials } from '../kv/auth/permissions.js';
 import { changesAuth } from '../kv/commands.js';
 import type { Clock } from '../lib/clock.js';
-import type { AuthApi } from './api.js';
 import type { MemberContext } from './context.js';
 
 /**
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
-export class MemberAuth implements AuthApi {
+export class MemberAuth {
   /** How far `isBehind` has searched the log in this term, and the last change that it found. */
   #term = 0;
   #searchedIndex = 0;
@@ -20,23 +19,40 @@ export class MemberAuth implements AuthApi {
     private readonly tokens: Tokens,
   ) {}
 
+  /** Read it again in each turn of the event loop, because a snapshot may replace it. */
   get view(): AuthView {
     return this.context.kv().auth;
   }
 
+  /** Checks the permissions of `caller`. Null while authentication is disabled. */
   permissionsOf(caller: Credentials | null): CallerPermissions | null {
     return this.context.kv().permissionsOf(caller);
   }
 
+  /**
+   * Returns the user of a simple token, and restarts the lifetime of the token. Returns null if
+   * this member does not know the token. Another member may have issued it, so call again after a
+   * linearizable read.
+   */
   userOfToken(digest: string): string | null {
     return this.tokens.userOf(digest);
   }
 
+  /**
+   * Calls `listener` after each change of users and roles, in the same turn.
+   *
+   * @returns removes the listener
+   */
   onChanged(listener: () => void): () => void {
     return this.tokens.listen(listener);
   }
 
-  /** Every call runs this, so it examines each log entry at most once. */
+  /**
+   * Whether this member is the leader and has not yet applied a change of users and roles that a
+   * follower may already have acknowledged. A linearizable read waits for that change.
+   *
+   * Every call runs this, so it examines each log entry at most once.
+   */
   get isBehind(): boolean {
     const { consensus, lastApplied } = this.context;
     if (!consensus.isLeader) return false;
@@ -90,7 +106,7 @@ interface Token {
 export class Tokens implements AuthListener {
   /** Least recently used first. */
   readonly #tokens = new Map<string, Token>();
-  readonly #digestsOf = new Map<string, Set<string>>();
+  readonly #digestsByUser = new Map<string, Set<string>>();
   readonly #listeners = new Set<() => void>();
 
   constructor(
@@ -105,7 +121,7 @@ export class Tokens implements AuthListener {
       this.#remove(oldest);
     }
     if (this.#tokens.size >= MAX_TOKENS) {
-      const [oldest = ''] = [...this.#digestsOf.values()].reduce((a, b) =>
+      const [oldest = ''] = [...this.#digestsByUser.values()].reduce((a, b) =>
         b.size > a.size ? b : a,
       );
       this.#remove(oldest);
@@ -117,7 +133,7 @@ export class Tokens implements AuthListener {
     for (const [digest, token] of this.#tokens) {
       if (user === null || token.user === user) this.#remove(digest);
     }
-    if (user !== null) this.#digestsOf.delete(user);
+    if (user !== null) this.#digestsByUser.delete(user);
   }
 
   onChanged(): void {
@@ -138,13 +154,13 @@ export class Tokens implements AuthListener {
 
   #add(user: string, digest: string): void {
     this.#tokens.set(digest, { user, expiresAt: this.clock.now() + this.ttlMs });
-    this.#digestsOf.set(user, (this.#digestsOf.get(user) ?? new Set<string>()).add(digest));
+    this.#digestsByUser.set(user, (this.#digestsByUser.get(user) ?? new Set<string>()).add(digest));
   }
 
   #remove(digest: string): Token | undefined {
     const token = this.#tokens.get(digest);
     this.#tokens.delete(digest);
-    if (token) this.#digestsOf.get(token.user)?.delete(digest);
+    if (token) this.#digestsByUser.get(token.user)?.delete(digest);
     return token;
   }
 }

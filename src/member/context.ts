@@ -3,7 +3,7 @@ import { TurnScheduler } from '../admission/turn-scheduler.js';
 import { COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
-import type { Clock, Logger, PeerClient, Random } from '../raft/ports.js';
+import type { Environment } from './environment.js';
 import type { RaftStatus } from '../raft/status.js';
 import { MemberError, OVERLOADED } from './errors.js';
 import {
@@ -42,25 +42,7 @@ export interface MemberContext extends LocalContext {
 }
 
 /** The part of the context that exists before consensus: options with defaults, and environment. */
-export interface LocalContext extends MemberOptions {
-  readonly clock: Clock;
-  readonly scheduler: TurnScheduler;
-  readonly admission: Admission;
-  readonly random: Random;
-  readonly logger: Logger;
-  readonly peerClient: PeerClient | null;
-  readonly electionTimeoutMs: number;
-  readonly heartbeatIntervalMs: number;
-  readonly requestTimeoutMs: number;
-  /** The version of the commands that this member understands. */
-  readonly commandVersion: number;
-  readonly tokenTtlMs: number;
-  readonly strictReconfigCheck: boolean;
-  readonly maxLearners: number;
-  readonly reserveBytes: number;
-  readonly slowApplyMs: number;
-  readonly tuning: Tuning;
-}
+export type LocalContext = Readonly<ReturnType<typeof localContext>>;
 
 export function localContext(
   options: MemberOptions,
@@ -69,22 +51,23 @@ export function localContext(
     random,
     logger,
     peerClient,
-  }: Pick<LocalContext, 'clock' | 'random' | 'logger'> & { readonly peerClient?: PeerClient },
-): LocalContext {
+  }: Pick<Environment, 'clock' | 'random' | 'logger' | 'peerClient'>,
+) {
   const timing = {
     clock,
     scheduler: new TurnScheduler(clock),
     requestTimeoutMs: requestTimeoutMs(options),
   };
   const timeout = new MemberError('MEMBER_TIMEOUT', 'the request did not start in time');
+  const tuning: Tuning = options.tuning ?? {};
   return {
     tokenTtlMs: DEFAULT_TOKEN_TTL_MS,
     strictReconfigCheck: true,
     maxLearners: DEFAULT_MAX_LEARNERS,
     reserveBytes: 0,
     slowApplyMs: DEFAULT_SLOW_APPLY_MS,
-    tuning: {},
     ...options,
+    tuning,
     ...timing,
     admission: new Admission({ ...timing, refusal: OVERLOADED, timeout }),
     random,
@@ -92,6 +75,7 @@ export function localContext(
     peerClient: peerClient ?? null,
     electionTimeoutMs: options.raft.electionTimeoutMs,
     heartbeatIntervalMs: options.raft.heartbeatIntervalMs,
-    commandVersion: options.tuning?.commandVersion ?? COMMAND_VERSION,
+    /** The version of the commands that this member understands. */
+    commandVersion: tuning.commandVersion ?? COMMAND_VERSION,
   };
 }

@@ -1,6 +1,16 @@
 import type { Clock, Logger, PeerAddress, PeerClient, Random, Transport } from '../raft/ports.js';
 import type { Disk } from '../storage/disk.js';
-import type { MembershipChange } from './membership/change-reporter.js';
+
+/** A membership change that a self-managed cluster has made automatically. */
+export interface MembershipChange {
+  /** A replica joins as a learner. `promote` gives it a vote, and `demote` takes the vote away. */
+  readonly kind: 'add' | 'promote' | 'demote' | 'remove';
+  readonly memberId: bigint;
+  /** Empty until the member has started for the first time. */
+  readonly name: string;
+  /** A human-readable reason, such as `a voter stops`. */
+  readonly reason: string;
+}
 
 /** The environment of a member: clock, disk, network, and callbacks of its owner. */
 export interface Environment {

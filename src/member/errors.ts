@@ -38,7 +38,7 @@ export class InconsistentError extends RaftkvError {
  * | MEMBER_NO_LEADER              | no                                              |
  * | MEMBER_TOO_MANY_REQUESTS      | no: rejected before it was appended             |
  * | MEMBER_REQUEST_TOO_LARGE      | no: rejected before it was appended             |
- * | MEMBER_REPAIRING              | no                                              |
+ * | MEMBER_DATA_UNAVAILABLE       | no                                              |
  * | MEMBER_STOPPED                | unknown for a pending write; no for a new one   |
  * | all other codes               | no: the request was rejected, or is not a write |
  */
@@ -57,10 +57,10 @@ export type MemberErrorCode =
   /** The member has lost its data directory. It stops, or does not start. */
   | 'MEMBER_DATA_LOST'
   /**
-   * The key space is damaged, and the member waits for a snapshot of the leader. Other members can
-   * answer.
+   * The member has no usable data until a snapshot or a restore has replaced them, for example
+   * because its key space is damaged. Other members can answer.
    */
-  | 'MEMBER_REPAIRING'
+  | 'MEMBER_DATA_UNAVAILABLE'
   /** The key space is damaged. The member stops, and replaces it at its next start. */
   | 'MEMBER_DATA_DAMAGED'
   /**

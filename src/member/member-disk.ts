@@ -124,7 +124,7 @@ function createMember(
 }
 
 const unavailable = () =>
-  new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
+  new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member are being replaced');
 
 function backupExpired(reason: string): MemberError {
   return new MemberError(
@@ -220,12 +220,10 @@ export class KeySpace {
     if (freeBytes < sizeBytes) {
       throw new Error(
         `a copy of the damaged key space needs ${sizeBytes} bytes, but ${freeBytes} are free: ` +
-          'make room on the disk and start the member again',
+          'free disk space and start the member again',
       );
     }
-    const store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
-      create: false,
-    });
+    const store = await KvStoreOnDisk.open(this.disk, this.#database, { create: false });
     let copy: IncomingSnapshot | null = null;
     try {
       copy = await SnapshotWriter.open(this.disk, this.#otherDatabase);
@@ -248,7 +246,7 @@ export class KeySpace {
     try {
       const found = await this.#recordedDamage();
       if (found !== null) {
-        const location = this.disk.locationOf(kvDatabase(this.generation));
+        const location = this.disk.locationOf(this.#database);
         throw new DamageError(location, 'damage was found before this start', found);
       }
       const kv = await this.#load();
@@ -270,7 +268,7 @@ export class KeySpace {
       const found =
         `the key space holds entries through ${this.kv.appliedIndex}, ` +
         `but the log ends with ${lastIndex}`;
-      throw new DamageError(path, `${found}: saved entries are gone`);
+      throw new DamageError(path, `${found}: the log has lost saved entries`);
     }
     await this.disk.remove(this.#otherDatabase);
   }
@@ -331,7 +329,7 @@ export class KeySpace {
   }
 
   sizeBytes(): Promise<number> {
-    return this.disk.sizeOf(kvDatabase(this.generation));
+    return this.disk.sizeOf(this.#database);
   }
 
   /**
@@ -353,20 +351,22 @@ export class KeySpace {
     await this.damageRecorded;
   }
 
+  get #database(): string {
+    return kvDatabase(this.generation);
+  }
+
   /** The database name that the previous generation and the next generation share. */
   get #otherDatabase(): string {
     return kvDatabase(this.generation + 1);
   }
 
   async #recordedDamage(): Promise<string | null> {
-    const content = await this.disk.readFile(damageFile(kvDatabase(this.generation)));
+    const content = await this.disk.readFile(damageFile(this.#database));
     return content && content.toString().trim();
   }
 
   async #load(): Promise<KvStateMachine> {
-    this.#store = await KvStoreOnDisk.open(this.disk, kvDatabase(this.generation), {
-      create: false,
-    });
+    this.#store = await KvStoreOnDisk.open(this.disk, this.#database, { create: false });
     const restored = await completeRestore(this.#store, this.logger);
     const onDamage = (error: Error) => this.#report(error);
     const kv = await KvStateMachine.open(this.#store, { ...this.kvOptions, onDamage });
@@ -423,9 +423,9 @@ export class KeySpace {
   #report(cause: Error): Error {
     if (!isDamage(cause)) return cause;
     this.damageRecorded ??= this.disk
-      .writeFile(damageFile(kvDatabase(this.generation)), Buffer.from(`${cause.message}\n`))
+      .writeFile(damageFile(this.#database), Buffer.from(`${cause.message}\n`))
       .catch((err: unknown) =>
-        this.logger.error({ err }, 'the data directory does not record the damage'),
+        this.logger.error({ err }, 'failed to record the damage in the data directory'),
       );
     const text =
       'the key space is damaged; start the member again. It repairs the key space if all records ' +

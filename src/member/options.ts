@@ -6,14 +6,6 @@ export type AutoCompaction =
   | { readonly mode: 'periodic'; readonly retentionMs: number }
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 
-/** How often the leader compares the key spaces of all members, in ms. Null: never. */
-interface ComparisonOptions {
-  /** Compares the current key spaces. */
-  readonly intervalMs: number | null;
-  /** Compares hashes that each member computes after a compaction. */
-  readonly compactionIntervalMs: number | null;
-}
-
 /**
  * Intervals and sizes without a flag. The simulator varies them, so that short runs reach rare
  * cases.
@@ -106,8 +98,13 @@ export interface MemberOptions {
   readonly slowApplyMs?: number;
   /** Automatic compaction. Default: none. */
   readonly autoCompaction?: AutoCompaction;
-  /** Comparison of members. Default: none. */
-  readonly comparison?: ComparisonOptions;
+  /** How often the leader compares the key spaces of all members, in ms. Null or absent: never. */
+  readonly comparison?: {
+    /** Compares the current key spaces. */
+    readonly intervalMs: number | null;
+    /** Compares hashes that each member computes after a compaction. */
+    readonly compactionIntervalMs: number | null;
+  };
   readonly tuning?: Tuning;
 }
 

@@ -1,11 +1,9 @@
 import type { Command } from '../kv/commands.js';
-import type { KeySpaceHash } from '../kv/hash.js';
 import type { RaftkvError } from '../lib/errors.js';
 import type { ForwardedRequest, ForwardedResponse } from '../raft/messages.js';
 import { RaftNode } from '../raft/node.js';
 import type { PeerRequest, PeerResponse } from '../rpc/generated/raftkv.raft.js';
-import type { MemberStatus } from '../rpc/generated/raftkv.status.js';
-import { promised, type Propose } from './api.js';
+import type { Propose } from './calls.js';
 import { Applier } from './apply/applier.js';
 import { Flusher } from './apply/flusher.js';
 import { MemberAuth, Tokens } from './auth.js';
@@ -24,37 +22,25 @@ import { CorruptionChecker } from './maintenance/corruption-check.js';
 import { Maintenance } from './maintenance/maintenance.js';
 import { runMaintenance } from './maintenance/periodic.js';
 import type { MemberDisk } from './member-disk.js';
-import { Autopilot } from './membership/autopilot.js';
-import { ChangeReporter } from './membership/change-reporter.js';
-import { runMajorityCheck } from './membership/lost-majority.js';
+import { Autopilot } from './autopilot/autopilot.js';
+import { ChangeReporter } from './autopilot/change-reporter.js';
+import { Repair } from './repair.js';
+import { runMajorityCheck } from './status/majority-check.js';
 import { Membership } from './membership/membership.js';
-import { PeerAddresses } from './membership/peer-addresses.js';
 import { ReconfigurationQueue } from './membership/reconfiguration.js';
-import { SelfManagement } from './membership/self-management.js';
+import { SelfManagement } from './autopilot/self-management.js';
 import { PendingProposals } from './requests/proposals.js';
 import { Proposer } from './requests/proposer.js';
-import { Queries, ReadBarrier, runHash } from './requests/reads.js';
+import { Queries, ReadBarrier } from './requests/reads.js';
 import { RequestDurations } from './requests/request-durations.js';
 import { runRequestTimeouts } from './requests/timeouts.js';
 import { DiskSpace } from './space/disk-space.js';
-import { DiskUsage } from './space/disk-usage.js';
 import { NoSpaceAlarm } from './space/no-space-alarm.js';
 import { SpaceReclaimer } from './space/space-reclaimer.js';
 import { StatusReporter } from './status/cluster-status.js';
 import { HealthCheck } from './status/health-check.js';
-import { MaintenanceMeters, metersOf } from './status/meters.js';
 import { runWatchCatchUp } from './watches/catch-up.js';
 import { WatchHub } from './watches/hub.js';
-
-/** How the parts end their member. */
-interface Endings {
-  /** Consensus has stopped because of an error. */
-  readonly onFailure: (error: Error) => void;
-  /** Stops the member permanently. */
-  readonly leave: (reason: RaftkvError) => void;
-}
-
-export type Wiring = ReturnType<typeof wire>;
 
 /**
  * Creates the parts of a member, and gives each what it uses. This is the only place that knows all
@@ -62,21 +48,23 @@ export type Wiring = ReturnType<typeof wire>;
  *
  * A part receives the parts above it directly, and those below it as functions. None of those
  * functions is called before this function has returned.
+ *
+ * @param onFailure called when consensus has stopped because of an error
+ * @param leave stops the member permanently
  */
 export function wire(
   local: LocalContext,
   environment: Environment,
   { keySpace, raftStore, loaded }: MemberDisk,
-  { onFailure, leave }: Endings,
+  onFailure: (error: Error) => void,
+  leave: (reason: RaftkvError) => void,
 ) {
   const { memberId, clock, scheduler, random, logger, peerClient, tuning } = local;
-  const { transport, onPeers = () => undefined } = environment;
+  const { transport } = environment;
   const kv = () => keySpace.kv;
   const fail = (error: unknown): void => node.fail(error);
   const propose: Propose = (kind, request, call, done) =>
     proposer.propose(kind, request, call, done);
-  const hashKV = (revision: number): Promise<KeySpaceHash> =>
-    promised((done) => applier.read((current) => runHash(current, scheduler, revision, done)));
 
   // Consensus, and what it applies
 
@@ -89,11 +77,7 @@ export function wire(
   });
   const tokens = new Tokens(clock, local.tokenTtlMs);
   kv().auth.listener = tokens;
-  const applier = new Applier(local, keySpace, pending, watches, {
-    onMembers,
-    onTimeline: () => identity.saveTimeline(),
-    onCommandVersion,
-  });
+  const applier = new Applier(local, keySpace, pending, watches, { onMembers, onCommandVersion });
   const node: RaftNode = new RaftNode(memberId, loaded, local.raft, {
     clock,
     random,
@@ -102,7 +86,7 @@ export function wire(
     stateMachine: applier,
     onForwardedRequest: answerForwarded,
     onDivergence,
-    onConfiguration: () => peerAddresses.refresh(),
+    onConfiguration: () => knownMembers.refreshAddresses(),
     logger: logger.child({ component: 'raft' }),
     onFailure,
   });
@@ -117,9 +101,9 @@ export function wire(
   // Space
 
   const reclaimer = new SpaceReclaimer(context, keySpace, () => environment.disk.freeBytes());
-  const usage = new DiskUsage(context, keySpace, () => reclaimer.freeBytes());
-  const diskSpace = new DiskSpace(context, node, usage, () => noSpaceAlarm.update(), leave);
-  const noSpaceAlarm: NoSpaceAlarm = new NoSpaceAlarm(context, diskSpace, usage, propose);
+  const updateAlarm = (): Promise<void> => noSpaceAlarm.update();
+  const diskSpace = new DiskSpace(context, node, keySpace, reclaimer, updateAlarm, leave);
+  const noSpaceAlarm = new NoSpaceAlarm(context, diskSpace, propose);
 
   // Writes and reads
 
@@ -137,61 +121,30 @@ export function wire(
 
   // Membership
 
-  const knownMembers = new KnownMembers(context, raftStore, fail);
-  const peerAddresses = new PeerAddresses(context, knownMembers, onPeers);
+  const knownMembers = new KnownMembers(context, raftStore, fail, environment.onPeers);
   const isMovingVotes = (): boolean => autopilot?.isMovingVotes ?? false;
   const queue = new ReconfigurationQueue(context, node, applier, isMovingVotes);
   const membership = new Membership(context, node, pending, barrier, queue, leave);
   const identity = new MemberIdentity(context, raftStore, node, knownMembers, leave, onDivergence);
   const autopilot = local.selfManagement && new Autopilot(context, node, queue);
-  const statusOf = (peer: bigint): Promise<MemberStatus | undefined> => reporter.ask(peer);
-  const selfManagement = new SelfManagement(context, node, transport, membership, statusOf);
   const changes = new ChangeReporter(context, environment.onMembershipChange);
 
   // Maintenance
 
-  const maintenanceMeters = new MaintenanceMeters();
-  const flusher = new Flusher(context, applier, usage, maintenanceMeters);
-  const maintenance = new Maintenance(
-    context,
-    applier,
-    flusher,
-    reclaimer,
-    usage,
-    diskSpace,
-    maintenanceMeters,
-    propose,
-  );
+  const flusher = new Flusher(context, applier, diskSpace);
+  const maintenance = new Maintenance(context, applier, flusher, reclaimer, diskSpace, propose);
   const { autoCompaction } = local;
   const compactor = autoCompaction && new AutoCompactor(context, autoCompaction, propose);
+  const hashKV = (revision: number) => maintenance.hashKV(revision);
   const corruption = new CorruptionChecker(context, hashKV, propose);
 
-  // Status and metrics
+  // Status, and the parts that ask other members for their status
 
   const hasVacancy = () => autopilot?.hasVacancy ?? false;
   const healthCheck = new HealthCheck(context, node);
-  const reporter = new StatusReporter(
-    context,
-    membership,
-    maintenance,
-    usage,
-    healthCheck,
-    hasVacancy,
-  );
-  const meters = () =>
-    metersOf(context, {
-      applier,
-      proposer,
-      barrier,
-      durations,
-      lessor,
-      watches,
-      maintenance,
-      maintenanceMeters,
-      membership,
-      changes,
-      reporter,
-    });
+  const reporter = new StatusReporter(context, maintenance, healthCheck, hasVacancy);
+  const selfManagement = new SelfManagement(context, node, transport, membership, reporter);
+  const repair = new Repair(context, node, reporter, leave);
 
   // Events, and the parts that they concern
 
@@ -201,8 +154,7 @@ export function wire(
     if (command === null && !node.status.isStopped) watches.reopen();
     if (command === null) lessor.onReplaced();
     identity.saveTimeline();
-    knownMembers.save();
-    peerAddresses.refresh();
+    knownMembers.onChanged();
     membership.onApplied(command);
     changes.onApplied(command);
     identity.onMembers();
@@ -213,7 +165,7 @@ export function wire(
   }
 
   function onCommandVersion(used: number): void {
-    if (!membership.isRemoved(memberId)) requireSupported(used, local.commandVersion);
+    if (!kv().removedMembers.has(memberId)) requireSupported(used, local.commandVersion);
     logger.info({ commandVersion: used }, 'enabled the features that all members support');
   }
 
@@ -233,7 +185,7 @@ export function wire(
   async function callPeer({ originId, request }: PeerRequest): Promise<PeerResponse | null> {
     switch (request?.case) {
       case 'status': {
-        if (request.value.isRepairing) reporter.announcedRepairs.set(originId, context.clock.now());
+        if (request.value.isRepairing) repair.onAnnounced(originId);
         const value = await reporter.answer(request.value.healthMaxAgeMs);
         return { memberId, response: { case: 'status', value } };
       }
@@ -250,19 +202,29 @@ export function wire(
   }
 
   /** Starts consensus and the long-running tasks. They end when consensus has stopped. */
-  function start(): Promise<void>[] {
+  function start(): Promise<unknown> {
+    // Deferred, because it is called during a read, and the callbacks of released clients run
+    // synchronously.
+    keySpace.onDamage = (error) => clock.defer(() => fail(error));
+    if (keySpace.damage) {
+      logger.error(
+        { err: keySpace.damage.error },
+        'the data of this member are damaged, waiting for a snapshot from the leader',
+      );
+      watches.close();
+      node.requestSnapshot();
+    }
     identity.saveTimeline();
-    knownMembers.save();
-    peerAddresses.refresh();
+    knownMembers.onChanged();
     node.start();
     const published = runPublisher(context, identity, barrier, propose);
-    return [
+    const tasks = [
       flusher.run(),
       runRequestTimeouts(context, [
         local.admission,
         pending,
         applier.waiters,
-        peerAddresses,
+        knownMembers,
         watches,
       ]),
       published.then(() => selfManagement.run()),
@@ -280,12 +242,13 @@ export function wire(
       }),
       // This is a separate task, because the steps above must not wait for it.
       runMaintenance(context, applier, async () => {
-        if (await reclaimer.reclaim()) await usage.measure();
+        if (await reclaimer.reclaim()) await diskSpace.measure();
       }),
       peerClient
         ? identity.connectToPeers(peerClient, environment.beforeBootstrap)
         : Promise.resolve(),
     ];
+    return Promise.all(tasks.map((task) => task.catch(fail)));
   }
 
   /** Fails all pending requests and closes the watches, so that clients use another member. */
@@ -304,24 +267,31 @@ export function wire(
     node,
     applier,
     watches,
-    usage,
     proposer,
     barrier,
     queries,
     leases,
     checkpoints,
     knownMembers,
-    peerAddresses,
     membership,
     selfManagement,
     identity,
     maintenance,
     corruption,
+    repair,
     reporter,
     auth: new MemberAuth(context, tokens),
     peerHandler: { ...node.peerHandler, callPeer },
-    hashKV,
-    meters,
+    meters: {
+      requests: durations,
+      proposals: proposer,
+      applies: applier.slowApplies,
+      readIndexes: barrier.counts,
+      leases: lessor.counts,
+      watches,
+      automaticChanges: changes.counts,
+      compactions: flusher.durations,
+    },
     start,
     releaseClients,
   };

@@ -3,52 +3,52 @@ import type { Histogram } from '../lib/histogram.js';
 export type Labels = Readonly<Record<string, string>>;
 /** One value of a metric that has labels. */
 export type Series<T> = readonly [labels: Labels, value: T];
+/** Formats one metric, given its name, in the text format of Prometheus. */
+type Metric = (name: string) => string;
+/** Metrics by their names. */
+export type Metrics = Readonly<Record<string, Metric>>;
+
+export function formatMetrics(metrics: Metrics): string {
+  return Object.entries(metrics)
+    .map(([name, format]) => format(name))
+    .join('');
+}
+
 /** A boolean is shown as 1 or 0. */
-export type Figure = number | boolean;
+export const gauge = metricType<number | boolean>('gauge', formatSample);
 
-/** Writes metrics in the text format of Prometheus. */
-export class MetricsText {
-  text = '';
+export const counter = metricType<number>('counter', formatSample);
 
-  gauge(name: string, help: string, value: Figure | readonly Series<Figure>[]): void {
-    this.#begin(name, help, 'gauge');
-    for (const [labels, figure] of seriesOf(value)) this.#add(name, labels, Number(figure));
+export const histogram = metricType<Histogram>('histogram', formatHistogram);
+
+/** A metric whose value is null is left out. */
+function metricType<T>(type: string, format: (name: string, labels: Labels, value: T) => string) {
+  return (help: string, value: T | Series<T>[] | null): Metric =>
+    (name) => {
+      if (value === null) return '';
+      const series: Series<T>[] = Array.isArray(value) ? value : [[{}, value]];
+      const samples = series.map(([labels, one]) => format(name, labels, one));
+      return `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n${samples.join('')}`;
+    };
+}
+
+function formatHistogram(name: string, labels: Labels, value: Histogram): string {
+  let text = '';
+  let below = 0; // each bucket includes the lower ones
+  for (const [place, inside] of value.counts.entries()) {
+    below += inside;
+    const le = String(value.bounds[place] ?? '+Inf');
+    text += formatSample(`${name}_bucket`, { ...labels, le }, below);
   }
+  text += formatSample(`${name}_sum`, labels, value.sum);
+  return text + formatSample(`${name}_count`, labels, value.count);
+}
 
-  counter(name: string, help: string, value: number | readonly Series<number>[]): void {
-    this.#begin(name, help, 'counter');
-    for (const [labels, figure] of seriesOf(value)) this.#add(name, labels, figure);
-  }
-
-  histogram(name: string, help: string, value: Histogram | readonly Series<Histogram>[]): void {
-    this.#begin(name, help, 'histogram');
-    for (const [labels, { bounds, counts, count, sum }] of seriesOf(value)) {
-      let below = 0; // each bucket includes the lower ones
-      for (const [place, inside] of counts.entries()) {
-        below += inside;
-        this.#add(`${name}_bucket`, { ...labels, le: String(bounds[place] ?? '+Inf') }, below);
-      }
-      this.#add(`${name}_sum`, labels, sum);
-      this.#add(`${name}_count`, labels, count);
-    }
-  }
-
-  #begin(name: string, help: string, type: string): void {
-    this.text += `# HELP ${name} ${help}\n# TYPE ${name} ${type}\n`;
-  }
-
-  #add(name: string, labels: Labels, value: number): void {
-    const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`);
-    this.text += `${name}${pairs.length > 0 ? `{${pairs.join(',')}}` : ''} ${value}\n`;
-  }
+function formatSample(name: string, labels: Labels, value: number | boolean): string {
+  const pairs = Object.entries(labels).map(([label, text]) => `${label}="${escaped(text)}"`);
+  return `${name}${pairs.length > 0 ? `{${pairs.join(',')}}` : ''} ${Number(value)}\n`;
 }
 
 function escaped(text: string): string {
   return text.replace(/["\\]/g, '\\$&').replaceAll('\n', '\\n');
-}
-
-function seriesOf<T extends Figure | Histogram>(
-  value: T | readonly Series<T>[],
-): readonly Series<T>[] {
-  return Array.isArray(value) ? (value as readonly Series<T>[]) : [[{}, value as T]];
 }

@@ -103,7 +103,7 @@ export async function prepareMember(
     },
     async attach(member, handshake) {
       attached = { member, handshake };
-      const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
+      const urls = member.knownMembers.list().flatMap(({ peerURLs }) => peerURLs);
       network.tls ??= await openPeerTls(config, urls, logger.child(TRANSPORT));
     },
     setPeers: (peers) => transport.setPeers(peers),

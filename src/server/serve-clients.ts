@@ -136,7 +136,7 @@ function scheduledBackups(
     openStore: (signal) => openBackupStore(backups.directory, backupKeyFile, signal),
   });
   const isEncrypted = backupKeyFile !== null;
-  member.reportBackups(() => ({ ...schedule.status(restoreFrom), isEncrypted }));
+  member.reporter.describeBackups = () => ({ ...schedule.status(restoreFrom), isEncrypted });
   return schedule;
 }
 

@@ -5,7 +5,7 @@ import type { ReplicaOptions } from '../config/self-management.js';
 import type { ServerConfig } from '../config/server-config.js';
 import type { Logger } from '../lib/logger.js';
 import type { Resources } from '../lib/resources.js';
-import type { MembershipChange } from '../member/membership/change-reporter.js';
+import type { MembershipChange } from '../member/environment.js';
 import { otherPeerUrls, type PeerNetwork } from './network.js';
 import { openClientTls, openPeerTls } from './tls.js';
 import type { Waiting } from './waiting.js';

@@ -88,9 +88,9 @@ test('keeps answering at five times its capacity, and appends nothing that it re
   assert.ok(member.revision - revision <= 30 + outcomes.length - countOf(outcomes, REFUSED));
 
   const findings = async () => {
-    const [{ status } = {}] = (await sim.finish('the status', member.describeMembers())).filter(
-      ({ id }) => id === member.memberId,
-    );
+    const [{ status } = {}] = (
+      await sim.finish('the status', member.reporter.describeMembers())
+    ).filter(({ id }) => id === member.memberId);
     return status?.findings.map(({ message }) => message);
   };
   assert.deepEqual(await findings(), ['overloaded, refuses requests of 10.0.0.1']);
@@ -100,9 +100,9 @@ test('keeps answering at five times its capacity, and appends nothing that it re
 
 test('a flood delays neither a quiet client, nor the leases and locks of its own client', async () => {
   const { sim, member, offer, assertAllOk } = await start(300);
-  const { id } = await sim.finish('the grant', member.leaseGrant(5, 0n));
+  const { id } = await sim.finish('the grant', member.leases.grant(5, 0n));
   const renew: Request = async (_, call) =>
-    assert.equal((await member.leaseKeepAlive(id, call)).ttlSeconds, 5);
+    assert.equal((await member.leases.keepAlive(id, call)).ttlSeconds, 5);
   const { term } = member;
   const refusesUnread = (backlogMs: number) =>
     member.admission.refusesUnread(

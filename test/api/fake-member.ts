@@ -11,18 +11,17 @@ import {
   type AuthApi,
   type Done,
   type LeaseGranted,
-  type LeaseRenewed,
   type LeaseTimeToLive,
   type MemberApi,
   type MemberChange,
   type MemberRecord,
-  type MemberStatus,
   promised,
   type RequestContext,
 } from '../../src/member/api.js';
+import { Histogram } from '../../src/lib/histogram.js';
 import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { ClusterHealth, DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
+import type { ClusterHealth } from '../../src/rpc/generated/raftkv.status.js';
 import { ManualClock } from '../manual-clock.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
@@ -86,7 +85,13 @@ export class FakeMember implements MemberApi {
   raised: readonly Alarm[] = [];
   readonly alarmRequests: AlarmRequest[] = [];
   defragmentations = 0;
-  readonly disk = { freeBytes: Infinity, isLow: false, isNeeded: false };
+  readonly disk = {
+    freeBytes: Infinity,
+    isLow: false,
+    isNeeded: false,
+    dbSizeBytes: 25_000,
+    measure: async () => {},
+  };
   readonly maintenance: MemberApi['maintenance'] = {
     quotaBytes: null,
     disk: this.disk,
@@ -96,6 +101,13 @@ export class FakeMember implements MemberApi {
       this.alarmRequests.push(request);
       return settled(this.kvOutcome);
     },
+    automaticRestore: undefined,
+    compact: (request) => {
+      this.asked.push({ method: 'compact', request: Buffer.from(request) });
+      return settled(this.kvOutcome);
+    },
+    hashKV: (revision) => this.#record(`hash at ${revision}`, this.hashOutcome),
+    defragmentations: new Histogram([]),
     defragment: async () => {
       this.defragmentations++;
     },
@@ -115,6 +127,10 @@ export class FakeMember implements MemberApi {
     change: (change) => {
       this.memberChanges.push(change);
       return settled(this.changeOutcome);
+    },
+    transferLeadership: async (target) => {
+      this.transfers.push(target);
+      if (this.transferOutcome) throw this.transferOutcome;
     },
   };
 
@@ -147,16 +163,6 @@ export class FakeMember implements MemberApi {
     settle(this.kvOutcome, done);
   }
 
-  compact(request: Uint8Array): Promise<KvResult> {
-    this.asked.push({ method: 'compact', request: Buffer.from(request) });
-    return settled(this.kvOutcome);
-  }
-
-  hashKV(revision: number): Promise<KeySpaceHash> {
-    this.asked.push({ method: `hash at ${revision}`, request: Buffer.alloc(0) });
-    return settled(this.hashOutcome);
-  }
-
   /** The content of the next backups. */
   backupChunks: readonly Buffer[] = [];
   closedBackups = 0;
@@ -179,36 +185,21 @@ export class FakeMember implements MemberApi {
     await settled(this.readOutcome);
   }
 
-  leaseGrant(ttlSeconds: number, id: bigint): Promise<LeaseGranted> {
-    this.asked.push({ method: `grant ${ttlSeconds} ${id}`, request: Buffer.alloc(0) });
-    return settled(this.grantOutcome);
-  }
-
-  leaseRevoke(id: bigint): Promise<KvResult> {
-    this.asked.push({ method: `revoke ${id}`, request: Buffer.alloc(0) });
-    return settled(this.kvOutcome);
-  }
-
-  leaseKeepAlive(id: bigint): Promise<LeaseRenewed> {
-    this.asked.push({ method: `keepAlive ${id}`, request: Buffer.alloc(0) });
-    return settled({ ttlSeconds: 60, revision: 41 });
-  }
-
-  leaseTimeToLive(id: bigint, withKeys: boolean): Promise<LeaseTimeToLive> {
-    this.asked.push({ method: `timeToLive ${id} ${withKeys}`, request: Buffer.alloc(0) });
-    return settled(this.timeToLiveOutcome);
-  }
-
-  async leases(): Promise<KvResult> {
-    return {
+  readonly leases: MemberApi['leases'] = {
+    grant: (ttlSeconds, id) => this.#record(`grant ${ttlSeconds} ${id}`, this.grantOutcome),
+    revoke: (id) => this.#record(`revoke ${id}`, this.kvOutcome),
+    keepAlive: (id) => this.#record(`keepAlive ${id}`, { ttlSeconds: 60, revision: 41 }),
+    timeToLive: (id, withKeys) =>
+      this.#record(`timeToLive ${id} ${withKeys}`, this.timeToLiveOutcome),
+    list: async () => ({
       revision: this.revision,
       body: LeaseLeasesResponse.encode({ leases: this.leaseIds.map((ID) => ({ ID })) }),
-    };
-  }
+    }),
+  };
 
   watch: MemberApi['watch'] = () => assert.fail('the fake member has no keys');
 
-  status(): MemberStatus {
+  status(): ReturnType<MemberApi['status']> {
     return {
       memberId: this.memberId,
       clusterId: this.clusterId,
@@ -232,40 +223,33 @@ export class FakeMember implements MemberApi {
     return {};
   }
 
-  planRepair(): Promise<never> {
-    return Promise.reject(new Error('a fake member has no data'));
-  }
-
-  announceRepair(): Promise<never> {
-    return this.planRepair();
-  }
-
-  stopForRepair(): void {}
-
-  async describeMembers(): Promise<readonly DescribedMember[]> {
-    return this.records.map((record) => ({
-      ...record,
-      peerUrls: [],
-      clientUrls: [],
-      status: undefined,
-      phase: '',
-      voteChange: '',
-      isUnhealthy: false,
-      zone: '',
-      votersOption: 0,
-    }));
-  }
+  readonly repair: MemberApi['repair'] = {
+    plan: () => Promise.reject(new Error('a fake member has no data')),
+    announce: () => this.repair.plan(),
+    restart() {},
+  };
 
   voterCount = 0;
   health: ClusterHealth | undefined;
+  readonly reporter: MemberApi['reporter'] = {
+    recentHealth: async () => this.health,
+    describeMembers: async () =>
+      this.records.map((record) => ({
+        ...record,
+        peerUrls: [],
+        clientUrls: [],
+        status: undefined,
+        phase: '',
+        voteChange: '',
+        isUnhealthy: false,
+        zone: '',
+        votersOption: 0,
+      })),
+  };
 
-  async recentHealth(): Promise<ClusterHealth | undefined> {
-    return this.health;
-  }
-
-  async transferLeadership(target?: bigint): Promise<void> {
-    this.transfers.push(target);
-    if (this.transferOutcome) throw this.transferOutcome;
+  #record<T>(method: string, outcome: Outcome<T>): Promise<T> {
+    this.asked.push({ method, request: Buffer.alloc(0) });
+    return settled(outcome);
   }
 }
 

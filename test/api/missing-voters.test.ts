@@ -14,7 +14,7 @@ test('the stalled voters of a joint change include those that lose their vote', 
         name,
         isLearner: 'ce'.includes(name),
       })),
-    recentHealth: async () => ({ tolerance: -1, unhealthyIds: [2n, 3n, 5n] }),
+    reporter: { recentHealth: async () => ({ tolerance: -1, unhealthyIds: [2n, 3n, 5n] }) },
   };
   assert.deepEqual(await stalledVoters(member as unknown as MemberApi), ['b', 'c']);
 });

@@ -346,10 +346,10 @@ test('only root can keep a restore alive, and so keep writes refused', async (t)
   await propose(CommandKind.auth, encodeAuthCommand(AuthOperation.userAdd, alice));
   await propose(CommandKind.restore, RestoreRequest.encode({ id: 1n }));
 
-  await assert.rejects(member.leaseKeepAlive(1n, { caller: { user: 'alice', revision: null } }), {
+  await assert.rejects(member.leases.keepAlive(1n, { caller: { user: 'alice', revision: null } }), {
     code: 'KV_PERMISSION_DENIED',
   });
-  assert.ok((await member.leaseKeepAlive(1n, asRoot)).ttlSeconds > 0);
+  assert.ok((await member.leases.keepAlive(1n, asRoot)).ttlSeconds > 0);
 });
 
 test('a cluster follows the timeline of the backup that it has restored', async (t) => {

@@ -97,7 +97,7 @@ test(
 
     member.start();
     assert.equal(await member.ended(), RUNS_NO_MORE);
-    assert.match(member.log, /MEMBER_DATA_COPIED.*this data directory is a copy, or was put back/);
+    assert.match(member.log, /MEMBER_DATA_COPIED.*this data directory is a copy, or was restored/);
     await callOnce((await cluster.leader()).clientPort, methods.put, {
       key: 'b',
       value: 'two of three serve',

@@ -74,7 +74,7 @@ scenario('replicas that have seen a cluster bootstrap no other one', [], async (
   // Only a leader reports it, and a busy machine can change the leader.
   await until('status has the alarm', async () => {
     const { code, stdout } = await command('status', old);
-    return code === 6 && stdout.includes('alarm: a second cluster answers at http');
+    return code === 6 && stdout.includes('split brain: a second cluster answers at http');
   });
   await until('the metric has it', async () => {
     const { text } = await (await replicas.leader()).probe('/metrics');
@@ -103,7 +103,7 @@ scenario(
     const [second, gone] = (await replicas.create(2)) as Three;
     replicas.start(second, ['--voters=1']);
     await second.ready();
-    const found = `would not return, because of --join at r2: no answer from ${gone.peerUrl}`;
+    const found = `automatic restore would fail, because of --join at r2: no answer from ${gone.peerUrl}`;
     await until('status says so', async () =>
       (await command('status', [first])).stdout.includes(found),
     );

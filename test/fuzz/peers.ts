@@ -125,7 +125,7 @@ function askLeader(member: Member): void {
   void Promise.allSettled([
     put(member, 'k'),
     member.linearizableRead(),
-    member.leaseKeepAlive(1n),
+    member.leases.keepAlive(1n),
     member.membership.change({ kind: 'remove', id: 9n }),
   ]);
 }

@@ -341,7 +341,7 @@ test('members can be added, promoted, updated and removed, but a removed id cann
   assert.equal(contentHash(machine), contentHash(driver.machine));
   assert.throws(
     () => change({ kind: 'add', id: one, peerURLs: [], isLearner: false }),
-    /idRemoved/,
+    /MEMBER_NOT_FOUND/,
   );
 });
 

@@ -27,7 +27,7 @@ test('describes members that respond, do not respond, and do not know the reques
   const home = await memberHome(t, [1n, 2n, 3n, 4n]);
   const { member } = await home.start(undefined, {}, { peerClient });
   await until('it leads', () => other.member.isLeader);
-  const described = await member.describeMembers();
+  const described = await member.reporter.describeMembers();
   assert.deepEqual(
     described.map(({ id, status }) => [id, status?.version, status?.role === 'leader']),
     [
@@ -56,7 +56,7 @@ test('describes its own side of a divergence, although the other one has a later
     peerURLs: ['http://b:1'],
     isLearner: true,
   });
-  const members = await member.describeMembers();
+  const members = await member.reporter.describeMembers();
   assert.deepEqual(
     members.filter(({ isLearner }) => !isLearner).map(({ id }) => id),
     [1n],

@@ -82,7 +82,7 @@ for (const comparison of [
     const callPeer: PeerClient['callPeer'] = async (memberId, { request }) => {
       if (request?.case !== 'hash' || request.value.revision === 1) return null;
       asked++;
-      const own = await member.hashKV(request.value.revision);
+      const own = await member.maintenance.hashKV(request.value.revision);
       const hash =
         memberId === 3n && own.compactRevision >= damagedFrom
           ? { ...own, hash: own.hash ^ 1 }
@@ -97,7 +97,9 @@ for (const comparison of [
     const corrupt = () =>
       member.maintenance.alarms(AlarmType.corrupt).map(({ memberId }) => memberId);
     const compact = async () =>
-      member.compact(CompactionRequest.encode({ revision: (await put(member, 'key')).revision }));
+      member.maintenance.compact(
+        CompactionRequest.encode({ revision: (await put(member, 'key')).revision }),
+      );
     await compact();
     await until('both peers were asked', () => asked >= 2);
     await clock.sleep(3 * MAINTENANCE_POLL_MS);
@@ -122,12 +124,12 @@ test('returns a hash to peers, one at a time, if it has the revision', async (t)
     return reply.response.value.hash;
   };
   const { revision } = member;
-  const expected = await member.hashKV(revision - 1);
+  const expected = await member.maintenance.hashKV(revision - 1);
   assert.deepEqual(await Promise.all([ask(revision - 1), ask(revision - 1)]), [
     expected,
     undefined,
   ]);
   assert.equal(await ask(revision + 1), undefined);
-  await member.compact(CompactionRequest.encode({ revision }));
+  await member.maintenance.compact(CompactionRequest.encode({ revision }));
   assert.equal(await ask(revision - 1), undefined);
 });

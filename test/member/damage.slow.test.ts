@@ -86,9 +86,9 @@ const readers: Record<string, (member: Member) => Promise<unknown>> = {
   'a put with prev_kv': (member) =>
     write(member, CommandKind.put, PutRequest.encode({ key: 'key', prevKv: true })),
   'a watch': watchHistory,
-  'a hash': (member) => member.hashKV(0),
+  'a hash': (member) => member.maintenance.hashKV(0),
   'a compaction': (member) =>
-    member.compact(CompactionRequest.encode({ revision: 10, physical: true })),
+    member.maintenance.compact(CompactionRequest.encode({ revision: 10, physical: true })),
   'a backup': readBackup,
 };
 

@@ -17,7 +17,7 @@ const requests: Record<string, (member: Member, call: RequestContext) => Promise
   writes: (member, call) =>
     promised((done) => member.propose(CommandKind.put, LARGE_PUT, call, done)),
   reads: (member, call) => member.linearizableRead(call),
-  renewals: (member, call) => member.leaseKeepAlive(1n, call),
+  renewals: (member, call) => member.leases.keepAlive(1n, call),
 };
 
 for (const [kind, request] of Object.entries(requests)) {

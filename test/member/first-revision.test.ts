@@ -32,15 +32,17 @@ test('a new cluster begins at its first revision, and earlier ones are compacted
   for (const key of ['a', 'b', 'a']) await put(member, key);
   assert.equal(await watchFrom(member, 1), FIRST);
   assert.deepEqual(await watchFrom(member, FIRST), [FIRST + 1, FIRST + 2, FIRST + 3]);
-  const hash = await member.hashKV(0);
+  const hash = await member.maintenance.hashKV(0);
   await member.stop();
 
   const { member: restarted } = await home.start(undefined, { firstRevision: 2 * FIRST });
   await restarted.linearizableRead();
-  assert.deepEqual(await restarted.hashKV(0), hash);
+  assert.deepEqual(await restarted.maintenance.hashKV(0), hash);
   const { dataBytes } = restarted;
-  await restarted.compact(CompactionRequest.encode({ revision: FIRST + 3, physical: true }));
-  assert.ok(restarted.dataBytes < dataBytes);
+  await restarted.maintenance.compact(
+    CompactionRequest.encode({ revision: FIRST + 3, physical: true }),
+  );
+  assert.ok(restarted.kv().bytes < dataBytes);
   await restarted.maintenance.defragment();
 });
 
@@ -51,7 +53,7 @@ test('a backup keeps such revisions, also before the first write', async (t) => 
 
   for (const key of ['a', 'b', 'a']) await put(member, key);
   const { member: restored } = await restoredFrom(t, member);
-  assert.deepEqual(await restored.hashKV(0), await member.hashKV(0));
+  assert.deepEqual(await restored.maintenance.hashKV(0), await member.maintenance.hashKV(0));
   assert.deepEqual(await watchFrom(restored, FIRST + 2), [FIRST + 2, FIRST + 3]);
 });
 
@@ -60,5 +62,5 @@ test('automatic compaction counts from such revisions', async (t) => {
   const { member, clock } = await startLeader(t, { firstRevision: FIRST, autoCompaction });
   for (const key of ['a', 'b', 'a']) await put(member, key);
   clock.tick(600_000);
-  await until('a compaction', () => member.compactRevision === FIRST + 2);
+  await until('a compaction', () => member.kv().compactRevision === FIRST + 2);
 });

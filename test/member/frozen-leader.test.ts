@@ -14,8 +14,11 @@ const NEXT = 3n;
 const REQUESTS: Record<string, { start(member: Member): Promise<unknown>; outcome: string }> = {
   'a write': { start: (member) => put(member, 'k'), outcome: 'done' },
   'a linearizable read': { start: (member) => member.linearizableRead(), outcome: 'done' },
-  'the renewal of a lease': { start: (member) => member.leaseKeepAlive(7n), outcome: 'done' },
-  'the time of a lease': { start: (member) => member.leaseTimeToLive(7n, false), outcome: 'done' },
+  'the renewal of a lease': { start: (member) => member.leases.keepAlive(7n), outcome: 'done' },
+  'the time of a lease': {
+    start: (member) => member.leases.timeToLive(7n, false),
+    outcome: 'done',
+  },
   'a membership change': {
     start: (member) => member.membership.change({ kind: 'remove', id: 9n }),
     outcome: 'MEMBER_NOT_FOUND',

@@ -8,8 +8,8 @@ test('the cluster survives a crash of its leader in the middle of a hand-over', 
   const { sim } = deployment;
   await sim.pass(electionTimeoutMs);
   const [leader, stopping] = deployment.voters as [Host, Host];
-  const handedOver = sim.member(stopping).handOver();
-  await sim.until('the demotion', () => sim.member(stopping).membership.isLearner);
+  const handedOver = sim.member(stopping).selfManagement.handOver();
+  await sim.until('the demotion', () => sim.member(stopping).status().isLearner);
   deployment.kill(leader);
   await sim.finish('the hand-over', handedOver);
   deployment.kill(stopping);
@@ -39,7 +39,7 @@ test('the last voter with a temporary directory waits for a slow learner', async
   const learner = deployment.running.find((host) => host !== leader) as Host;
   sim.cluster.pause(learner);
   await sim.pass(electionTimeoutMs);
-  const handedOver = sim.member(leader).handOver();
+  const handedOver = sim.member(leader).selfManagement.handOver();
   const ended = handedOver.then(() => sim.sleep(0)).then(() => deployment.kill(leader));
   await sim.pass(7 * electionTimeoutMs);
   sim.cluster.resume(learner);
@@ -57,7 +57,7 @@ test('when twelve of fifteen replicas stop at once, the votes move first, and on
   const before = committedChanges.length;
   // The announcements of the voters arrive behind those of nine learners.
   const learners = running.filter((host) => !voters.includes(host) && !staying.includes(host));
-  const stopped = learners.map((host) => sim.member(host).handOver());
+  const stopped = learners.map((host) => sim.member(host).selfManagement.handOver());
   await sim.pass(20);
   await deployment.stop(voters);
   await sim.finish('the stops', Promise.all(stopped));

@@ -1,6 +1,7 @@
 // Members whose disks hang in a simulated cluster without writes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { currentHealth } from '../../src/member/status/health-check.js';
 import { probes } from '../../src/api/http/probes.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { Host } from '../simulation/cluster.js';
@@ -38,11 +39,33 @@ test('the first probe finds that an idle cluster cannot commit', async () => {
     assert.match((await get(host, '/health')).text, /"false","reason":"COMMIT ERROR:no majority/);
     assert.equal((await get(host, '/livez')).status, 200);
   }
-  assert.equal(sim.member(leader).meters().failureTolerance, -1);
+  assert.equal(currentHealth(sim.member(leader).consensus)?.tolerance, -1);
 
   await sim.pass(10 * electionTimeoutMs);
   assert.equal((await get(leader, '/readyz')).status, 200);
-  assert.equal(sim.member(leader).meters().failureTolerance, 0);
+  assert.equal(currentHealth(sim.member(leader).consensus)?.tolerance, 0);
+});
+
+test('the findings of a member show that its cluster cannot commit', async () => {
+  const { deployment, sim, hosts, hangDisk } = await idleCluster();
+  const [leader, second, third] = hosts;
+  const { reporter } = sim.member(leader);
+  const codes = () => reporter.findings().map(({ code }) => code);
+  assert.deepEqual(codes(), []);
+
+  deployment.kill(third);
+  hangDisk(second, 5);
+  await sim.finish('a check', reporter.describeMembers());
+  assert.deepEqual(codes(), ['STALLED']);
+
+  deployment.kill(second);
+  await sim.until('the leader has stepped down', () => !sim.member(leader).isLeader);
+  assert.deepEqual(codes(), ['NO_LEADER']);
+  await sim.pass(10 * electionTimeoutMs);
+  assert.deepEqual(codes(), ['NO_MAJORITY']);
+
+  await deployment.restart([second]);
+  assert.deepEqual(codes(), []);
 });
 
 test('a single member is not ready while its disk hangs', async () => {
@@ -54,11 +77,11 @@ test('a single member is not ready while its disk hangs', async () => {
 test('a leader that has been suspended does not report a failure of the others', async () => {
   const { sim, hosts } = await idleCluster();
   const member = sim.member(hosts[0]);
-  await sim.finish('a check', member.recentHealth());
+  await sim.finish('a check', member.reporter.recentHealth());
   for (const host of hosts) sim.cluster.pause(host);
   await sim.finish('the pause', sim.sleep(2 * electionTimeoutMs));
-  assert.equal(member.meters().failureTolerance, -1);
-  const health = member.recentHealth();
+  assert.equal(currentHealth(member.consensus)?.tolerance, -1);
+  const health = member.reporter.recentHealth();
   for (const host of hosts) sim.cluster.resume(host);
   assert.ok(((await sim.finish('the next check', health))?.tolerance ?? -1) >= 0);
 });
@@ -82,7 +105,7 @@ test('the status names a member that answers and stores nothing', async () => {
   assert.equal((await get(asked, '/readyz')).status, 200);
   await sim.pass(electionTimeoutMs);
   hangDisk(hanging, 10);
-  const members = await sim.finish('the status', sim.member(asked).describeMembers());
+  const members = await sim.finish('the status', sim.member(asked).reporter.describeMembers());
   assert.ok(members.every(({ status }) => status));
   assert.deepEqual(
     members.filter(({ isUnhealthy }) => isUnhealthy).map(({ id }) => id),
@@ -124,7 +147,7 @@ test('without a leader, the status has the voters of the latest log', async () =
   deployment.kill(leader);
   await sim.pass(3 * electionTimeoutMs);
   assert.equal(sim.member(asked).members().length, 3);
-  const members = await sim.finish('the status', sim.member(asked).describeMembers());
+  const members = await sim.finish('the status', sim.member(asked).reporter.describeMembers());
   assert.deepEqual(
     members.filter(({ isLearner }) => isLearner).map(({ id }) => id),
     [removed.id],

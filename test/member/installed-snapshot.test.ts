@@ -118,18 +118,18 @@ test('does not forward a write again that an installed snapshot contains', async
 
 test('leases expire on a leader that has installed a snapshot: its leases, and new ones', async (t) => {
   const leader = await leaderWithKeys(t);
-  const persistent = await leader.leaseGrant(1_000, 1n);
-  const old = await leader.leaseGrant(100, 2n);
+  const persistent = await leader.leases.grant(1_000, 1n);
+  const old = await leader.leases.grant(100, 2n);
   const { member, clock } = await (
     await memberHome(t, CLUSTER)
   ).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
   await install(leader, member);
   campaign(Member.inspect(member).node);
   // The leader starts the time of the leases that it has, at the latest for this request.
-  await member.leaseKeepAlive(persistent.id);
-  const fresh = await member.leaseGrant(100, 3n);
+  await member.leases.keepAlive(persistent.id);
+  const fresh = await member.leases.grant(100, 3n);
   for (const { id } of [old, fresh]) {
-    const { ttlSeconds } = await member.leaseTimeToLive(id, false);
+    const { ttlSeconds } = await member.leases.timeToLive(id, false);
     assert.ok(ttlSeconds > 50 && ttlSeconds <= 110, `lease ${id} has ${ttlSeconds} s left`);
   }
   clock.jump(111_000);

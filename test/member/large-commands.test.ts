@@ -38,7 +38,7 @@ async function start() {
     { kv } as KeySpace,
     new PendingProposals(1),
     new WatchHub(kv),
-    { onMembers() {}, onTimeline() {}, onCommandVersion() {} },
+    { onMembers() {}, onCommandVersion() {} },
   );
   const { waiters } = state;
   let index = 0;

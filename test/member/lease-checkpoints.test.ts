@@ -38,7 +38,7 @@ async function startCluster(t: TestContext, options: Partial<MemberOptions> = {}
 }
 
 async function secondsLeft(member: Member, id: bigint): Promise<number> {
-  return (await member.leaseTimeToLive(id, false)).ttlSeconds;
+  return (await member.leases.timeToLive(id, false)).ttlSeconds;
 }
 
 /** In whole hours, because time also passes while the test runs. */
@@ -48,7 +48,7 @@ async function hoursLeft(member: Member, id: bigint): Promise<number> {
 
 test('a lease of 24 hours ends although the cluster restarts every 10 hours', async (t) => {
   const cluster = await startCluster(t);
-  const { id } = await cluster.member.leaseGrant(24 * HOUR_SECONDS, 0n);
+  const { id } = await cluster.member.leases.grant(24 * HOUR_SECONDS, 0n);
   for (const hours of [14, 4]) {
     await cluster.jump(10 * HOUR_SECONDS);
     await cluster.restart();
@@ -60,21 +60,21 @@ test('a lease of 24 hours ends although the cluster restarts every 10 hours', as
 
 test('a backup contains the remaining time of leases, and a renewal clears it', async (t) => {
   const cluster = await startCluster(t);
-  const { id } = await cluster.member.leaseGrant(24 * HOUR_SECONDS, 0n);
+  const { id } = await cluster.member.leases.grant(24 * HOUR_SECONDS, 0n);
   await cluster.jump(10 * HOUR_SECONDS);
   const { member } = await restoredFrom(t, cluster.member);
   // Before any member has published its version.
   assert.equal(await hoursLeft(member, id), 14);
-  await member.leaseKeepAlive(id);
+  await member.leases.keepAlive(id);
   assert.equal(await hoursLeft(member, id), 24);
 });
 
 test('a checkpoint that is still being written does not take a renewal back', async (t) => {
   const cluster = await startCluster(t);
-  const { id } = await cluster.member.leaseGrant(24 * HOUR_SECONDS, 0n);
+  const { id } = await cluster.member.leases.grant(24 * HOUR_SECONDS, 0n);
   cluster.disk.writes = 'wait';
   await cluster.jump(10 * HOUR_SECONDS);
-  const renewed = cluster.member.leaseKeepAlive(id);
+  const renewed = cluster.member.leases.keepAlive(id);
   await cluster.jump(0);
   cluster.disk.writes = 'succeed';
   assert.equal((await renewed).ttlSeconds, 24 * HOUR_SECONDS);
@@ -85,7 +85,7 @@ test('a checkpoint that is still being written does not take a renewal back', as
 test('records more leases than one command holds', async (t) => {
   const cluster = await startCluster(t);
   const { member } = cluster;
-  await Promise.all(Array.from({ length: 1001 }, () => member.leaseGrant(HOUR_SECONDS, 0n)));
+  await Promise.all(Array.from({ length: 1001 }, () => member.leases.grant(HOUR_SECONDS, 0n)));
   const before = member.consensus.commitIndex;
   await cluster.jump(600);
   const leases = [...Member.inspect(member).applier.kv.leases.all()];
@@ -96,18 +96,18 @@ test('records more leases than one command holds', async (t) => {
 test('short leases, and leases that are renewed in time, cause no writes', async (t) => {
   const cluster = await startCluster(t);
   const { member } = cluster;
-  const short = await member.leaseGrant(60, 0n);
+  const short = await member.leases.grant(60, 0n);
   const granted = member.consensus.commitIndex;
   await cluster.jump(45);
   assert.equal(member.consensus.commitIndex, granted);
-  await member.leaseRevoke(short.id);
+  await member.leases.revoke(short.id);
 
   await cluster.jump(HOUR_SECONDS);
-  const { id } = await member.leaseGrant(600, 0n);
+  const { id } = await member.leases.grant(600, 0n);
   const before = member.consensus.commitIndex;
   for (let renewals = 0; renewals < 2; renewals++) {
     await cluster.jump(200);
-    await member.leaseKeepAlive(id);
+    await member.leases.keepAlive(id);
   }
   assert.equal(member.consensus.commitIndex, before);
 });

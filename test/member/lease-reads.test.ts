@@ -12,11 +12,11 @@ const KEYS = 3 * STEP_KEYS;
 
 test('lists the keys of a large lease for few callers at a time, and never a part of them', async (t) => {
   const { member } = await startLeader(t, { tuning: { applyStepKeys: 100 } });
-  const { id } = await member.leaseGrant(1_000_000, 0n);
+  const { id } = await member.leases.grant(1_000_000, 0n);
   const success = Array.from({ length: KEYS }, (_, i) => put(`k${i}`, { lease: id }));
   await write(member, CommandKind.txn, TxnRequest.encode({ success }));
   const countKeys = async () =>
-    LeaseTimeToLiveResponse.decode((await member.leaseTimeToLive(id, true)).keys).keys.length;
+    LeaseTimeToLiveResponse.decode((await member.leases.timeToLive(id, true)).keys).keys.length;
 
   let answered = 0;
   const counts = Array.from({ length: 20 }, () => countKeys().finally(() => answered++));
@@ -28,7 +28,7 @@ test('lists the keys of a large lease for few callers at a time, and never a par
   // The keys are detached in steps. A read that has passed its barrier may come between them.
   t.mock.method(Member.inspect(member).barrier, 'pass', (done: Done<void>) => done(null));
   let isRevoked = false;
-  const revoked = member.leaseRevoke(id).then(() => (isRevoked = true));
+  const revoked = member.leases.revoke(id).then(() => (isRevoked = true));
   const meanwhile: Promise<number>[] = [];
   while (!isRevoked) {
     if (Member.inspect(member).applier.kv.isAttaching) meanwhile.push(countKeys());
@@ -40,6 +40,6 @@ test('lists the keys of a large lease for few callers at a time, and never a par
 
 test('chooses lease ids of full length, which the recipes can tell from data', async (t) => {
   const { member } = await startLeader(t);
-  const leases = await Promise.all(Array.from({ length: 100 }, () => member.leaseGrant(60, 0n)));
+  const leases = await Promise.all(Array.from({ length: 100 }, () => member.leases.grant(60, 0n)));
   for (const { id } of leases) assert.match(id.toString(16), /^[1-7][0-9a-f]{15}$/);
 });

@@ -55,7 +55,7 @@ class World {
   }
 
   grant(machine: Host, ttlSeconds: number, id = 0n): Promise<LeaseGranted> {
-    return this.do(this.member(machine).leaseGrant(ttlSeconds, id));
+    return this.do(this.member(machine).leases.grant(ttlSeconds, id));
   }
 
   async put(machine: Host, key: string, lease: bigint): Promise<void> {
@@ -67,12 +67,12 @@ class World {
 
   /** The TTL that a renewal is answered with. */
   async keepAlive(machine: Host, id: bigint): Promise<number> {
-    const renewed = await this.do(this.member(machine).leaseKeepAlive(id));
+    const renewed = await this.do(this.member(machine).leases.keepAlive(id));
     return renewed.ttlSeconds;
   }
 
   async timeToLive(machine: Host, id: bigint, withKeys = false) {
-    const lease = await this.do(this.member(machine).leaseTimeToLive(id, withKeys));
+    const lease = await this.do(this.member(machine).leases.timeToLive(id, withKeys));
     return { ...lease, keys: LeaseTimeToLiveResponse.decode(lease.keys).keys };
   }
 
@@ -270,12 +270,12 @@ suite('leases of a cluster', () => {
     await world.put(follower, 'k', 0n);
     for (const machine of [leader, follower]) assert.equal(await world.keepAlive(machine, id), 5);
     // A lease that is unknown may be granted by the entries that are still to be applied.
-    const granted = world.member(follower).leaseGrant(5, 77n);
+    const granted = world.member(follower).leases.grant(5, 77n);
     await world.do(granted);
     // A follower has answered the revocation, so the leader must not renew the lease.
-    await world.do(world.member(follower).leaseRevoke(id));
+    await world.do(world.member(follower).leases.revoke(id));
     const renewals = Promise.all(
-      [77n, id].map((one) => world.member(follower).leaseKeepAlive(one)),
+      [77n, id].map((one) => world.member(follower).leases.keepAlive(one)),
     );
     await world.sim.pass(1_000);
     finish();
@@ -292,7 +292,7 @@ suite('leases of a cluster', () => {
     let answered: number | null = null;
     void world
       .member(cutOff)
-      .leaseKeepAlive(id)
+      .leases.keepAlive(id)
       .then(({ ttlSeconds }) => (answered = ttlSeconds));
     await world.sim.electAny({ except: cutOff });
     assert.equal(answered, null);
@@ -313,7 +313,9 @@ suite('leases of a cluster', () => {
     assert.deepEqual(world.known(id), [true, true, true]);
     assert.equal((await world.timeToLive(behind, id, true)).keys.length, 4);
     assert.equal(await world.keepAlive(behind, id), 20);
-    await world.do(world.member(world.leader).transferLeadership(world.member(behind).memberId));
+    await world.do(
+      world.member(world.leader).membership.transferLeadership(world.member(behind).memberId),
+    );
     await world.sim.until(
       'the member that was behind to lead',
       () => world.sim.cluster.leader === behind,
@@ -330,7 +332,7 @@ suite('leases of a cluster', () => {
     const member = world.member(world.leader);
     let granted = 0;
     for (let count = 1n; count <= 2500n; count++) {
-      void member.leaseGrant(3, count).then(() => granted++);
+      void member.leases.grant(3, count).then(() => granted++);
     }
     await world.sim.until('all grants', () => granted === 2500);
     const before = world.nowMs;
@@ -355,12 +357,12 @@ suite('leases of a cluster', () => {
       if (machine !== alone) world.sim.cluster.crash(machine, 'kill');
     }
     const begunAt = world.nowMs;
-    await assert.rejects(world.do(world.member(alone).leaseTimeToLive(1n, false)), {
+    await assert.rejects(world.do(world.member(alone).leases.timeToLive(1n, false)), {
       code: 'MEMBER_NO_LEADER',
     });
     const waitedMs = world.nowMs - begunAt;
     assert.ok(waitedMs >= 5_600 && waitedMs <= 6_000, `${waitedMs} ms`);
-    await assert.rejects(world.do(world.member(alone).leaseKeepAlive(1n, { remainingMs: 500 })), {
+    await assert.rejects(world.do(world.member(alone).leases.keepAlive(1n, { remainingMs: 500 })), {
       code: 'MEMBER_NO_LEADER',
     });
     assert.ok(world.nowMs - begunAt - waitedMs <= 1_000);
@@ -376,7 +378,7 @@ suite('leases of a cluster', () => {
     // The others have ended it. Cut off, the former leader knows nothing of that, and does nothing
     // by itself.
     assert.deepEqual(
-      LeaseLeasesResponse.decode((await world.member(former).leases()).body).leases,
+      LeaseLeasesResponse.decode((await world.member(former).leases.list()).body).leases,
       [{ ID: id }],
     );
     world.sim.heal();
@@ -388,7 +390,7 @@ suite('leases of a cluster', () => {
     const world = await World.start(12);
     const alone = world.follower;
     world.sim.isolate(alone);
-    await assert.rejects(world.do(world.member(alone).leaseKeepAlive(1n, { remainingMs: 50 })), {
+    await assert.rejects(world.do(world.member(alone).leases.keepAlive(1n, { remainingMs: 50 })), {
       code: 'MEMBER_TIMEOUT',
     });
   });
@@ -405,7 +407,8 @@ suite('leases of a cluster', () => {
       return original(request);
     };
     let answered = 0;
-    for (let count = 0; count < 500; count++) void member.leaseKeepAlive(id).then(() => answered++);
+    for (let count = 0; count < 500; count++)
+      void member.leases.keepAlive(id).then(() => answered++);
     await world.sim.until('all answers', () => answered === 500);
     assert.equal(messages, 1);
   });

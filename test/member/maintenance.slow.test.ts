@@ -31,7 +31,7 @@ for (const { of, options } of limits) {
     await assert.rejects(put(member, 'other'), { code: 'KV_NO_SPACE' });
     await promised((done) => member.range(rangeOf({ key: 'key' }), {}, done));
     // Old revisions use the space. After the compaction the member frees it and clears the alarm.
-    await member.compact(CompactionRequest.encode({ revision: member.revision }));
+    await member.maintenance.compact(CompactionRequest.encode({ revision: member.revision }));
     await until('the alarm is cleared', () => !isAlarmed(member));
     await put(member, 'other');
     await member.stop();
@@ -63,13 +63,13 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
   // A revision that is compacted before its flush never reaches the disk.
   await Member.inspect(member).applier.flush();
   const size = async () => {
-    await Member.inspect(member).usage.measure();
+    await member.maintenance.disk.measure();
     const { dbSizeBytes, dbSizeInUseBytes } = member.status();
     return { dbSizeBytes, dbSizeInUseBytes };
   };
   const expected = 6 * VALUE.length;
   const request = CompactionRequest.encode({ revision: member.revision, physical: true });
-  await member.compact(request);
+  await member.maintenance.compact(request);
   const compacted = await size();
   assert.ok(
     compacted.dbSizeBytes > 10 * expected,
@@ -83,15 +83,15 @@ test('dbSizeInUse excludes compacted revisions, and a defragmentation reduces db
     left.dbSizeInUseBytes >= expected && left.dbSizeBytes < 1.1 * left.dbSizeInUseBytes,
     JSON.stringify(left),
   );
-  const { maintenance, kv } = member.meters();
+  const { maintenance, meters, kv } = member;
   assert.deepEqual(
-    [maintenance.compactions.count, maintenance.defragmentations.count, kv.compacted],
+    [meters.compactions.total.count, maintenance.defragmentations.count, kv().counts.compacted],
     [1, 1, 94],
   );
   await member.stop();
 
   const { member: again } = await home.start();
-  await Member.inspect(again).usage.measure();
+  await again.maintenance.disk.measure();
   assert.ok(again.status().dbSizeInUseBytes >= expected);
 });
 
@@ -101,10 +101,10 @@ test('does not clear an alarm that an operator has raised', async (t) => {
     member.maintenance.setAlarm({ action, memberId: 1n, type: AlarmType.noSpace });
   await set(AlarmAction.activate);
   await member.maintenance.defragment();
-  await Member.inspect(member).usage.measure();
+  await member.maintenance.disk.measure();
   await assert.rejects(put(member, 'key'), { code: 'KV_NO_SPACE' });
   // The alarm is checked before the TTL, which is too large.
-  await assert.rejects(member.leaseGrant(9_000_000_001, 1n), { code: 'KV_NO_SPACE' });
+  await assert.rejects(member.leases.grant(9_000_000_001, 1n), { code: 'KV_NO_SPACE' });
   await set(AlarmAction.deactivate);
   await put(member, 'key');
 });
@@ -119,10 +119,10 @@ test('periodic auto compaction removes revisions older than the retention', asyn
   await put(member, 'key');
   clock.jump(retentionMs / 2);
   await clock.sleep(3 * MAINTENANCE_POLL_MS);
-  assert.equal(member.meters().compactRevision, -1);
+  assert.equal(member.kv().compactRevision, -1);
   clock.jump(retentionMs);
-  await until('the history is compacted', () => member.meters().compactRevision > 0);
-  assert.ok(member.meters().compactRevision >= old);
+  await until('the history is compacted', () => member.kv().compactRevision > 0);
+  assert.ok(member.kv().compactRevision >= old);
 });
 
 test('revision auto compaction keeps the configured number of revisions', async (t) => {
@@ -133,7 +133,7 @@ test('revision auto compaction keeps the configured number of revisions', async 
   clock.jump(300_000);
   await until(
     'the history is compacted',
-    () => member.meters().compactRevision === member.revision - 3,
+    () => member.kv().compactRevision === member.revision - 3,
   );
 });
 
@@ -141,7 +141,7 @@ test('revision auto compaction keeps the configured number of revisions', async 
 async function startCompacting(t: TestContext) {
   const { member, clock } = await startLeader(t, { tuning: { compactionStepKeys: 1 } });
   await Promise.all(Array.from({ length: 100 }, () => put(member, 'key')));
-  const compacted = member.compact(
+  const compacted = member.maintenance.compact(
     CompactionRequest.encode({ revision: member.revision, physical: true }),
   );
   await new Promise((done) =>
@@ -166,7 +166,7 @@ test('a physical compaction may take longer than the timeout of requests', async
   const { member, clock, compacted } = await startCompacting(t);
   clock.jump(LONG_MS);
   await compacted;
-  assert.equal(member.meters().kv.compacted, 99);
+  assert.equal(member.kv().counts.compacted, 99);
 });
 
 test('a physical compaction fails when the member stops', async (t) => {

@@ -103,15 +103,20 @@ test('a leader limits the number of pending changes', async (t) => {
   assert.equal(codes.filter((code) => code === 'MEMBER_NOT_FOUND').length, MAX_WAITING_CHANGES);
 });
 
-test('a removed member answers its clients, and then stops with MEMBER_REMOVED', async (t) => {
-  const { member, failures } = await startLeader(t, { strictReconfigCheck: false });
-  // Even without the strict reconfig check.
+test('the last voter cannot be removed, even without the strict reconfig check', async (t) => {
+  const { member } = await startLeader(t, { strictReconfigCheck: false });
   await assert.rejects(member.membership.change(removal(1n)), {
     code: 'MEMBER_NOT_ENOUGH_STARTED',
   });
-  const last = member.membership.change({ kind: 'update', id: 1n, peerURLs: ['http://h1:2'] });
-  Member.inspect(member).membership.onRemoved();
-  await last;
+});
+
+test('a removed member answers its clients, and then stops with MEMBER_REMOVED', async (t) => {
+  const { member, failures } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
+  const remaining = await member.membership.change(removal(1n));
+  assert.deepEqual(
+    remaining.map(({ id }) => id),
+    [2n, 3n],
+  );
   await until('the member has stopped', () => failures.length > 0);
   assert.equal((failures[0] as { code?: string } | undefined)?.code, 'MEMBER_REMOVED');
   await assert.rejects(member.membership.change(learner), { code: 'MEMBER_STOPPED' });

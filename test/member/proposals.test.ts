@@ -81,7 +81,7 @@ test('a write times out while the disk does not respond', async (t) => {
 
 test('a leadership transfer times out if the target does not start an election', async (t) => {
   const { member } = await startLeader(t, {}, {}, CLUSTER);
-  await assert.rejects(member.transferLeadership(2n), { code: 'MEMBER_TIMEOUT' });
+  await assert.rejects(member.membership.transferLeadership(2n), { code: 'MEMBER_TIMEOUT' });
 });
 
 function pendingWrite(): {

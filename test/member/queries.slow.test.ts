@@ -190,7 +190,7 @@ test('a long read ends its step when its values have taken the time of a turn', 
       },
     );
   }
-  await member.hashKV(0);
+  await member.maintenance.hashKV(0);
   assert.equal(Math.max(...turnsMs.splice(0)), TURN_MS);
   const { body } = await promised<KvResult>((done) => member.range(ALL, {}, done));
   assert.equal(RangeResponse.decode(body).kvs.length, keys);

@@ -14,7 +14,7 @@ import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from '../../src/lifecycle/repair.js';
 import { openMemberDisk } from '../../src/member/member-disk.js';
-import { planRepair } from '../../src/member/membership/lost-majority.js';
+import { Repair } from '../../src/member/repair.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { RaftLog } from '../../src/raft/log.js';
 import type { Configuration } from '../../src/raft/messages.js';
@@ -148,12 +148,10 @@ test('a repair prefers the log with the later term to a longer one', async () =>
     };
     const kv = () => ({ members: () => members, member: () => undefined });
     const status = MemberStatus.decode(MemberStatus.encode({ lastLogTerm, lastLogIndex }));
-    const plan = await planRepair(contextWith({ consensus, kv } as object), {
-      ownRepairs: 0,
-      announcedRepairs: new Map(),
-      ask: async (peer) => (peer === 2n ? status : undefined),
-    });
-    return plan.refusal;
+    const context = contextWith({ consensus, kv } as object);
+    const ask = async (peer: bigint) => (peer === 2n ? status : undefined);
+    const part = new Repair(context, { halt() {} }, { ownRepairs: 0, ask }, () => {});
+    return (await part.plan()).refusal;
   };
   assert.match(await refusalBeside(6, 10), /^2 has later data/);
   assert.match(await refusalBeside(5, 21), /^2 has later data/);

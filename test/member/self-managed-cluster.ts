@@ -97,7 +97,7 @@ export class Deployment {
   /**
    * Asks replicas to stop within `spreadMs`. Each process ends as soon as it has handed over.
    *
-   * @param staysMember see `Member.handOver`
+   * @param staysMember see `SelfManagement.handOver`
    * @returns how long that took, in ms
    */
   async stop(hosts: readonly Host[], spreadMs = 0, staysMember = false): Promise<number> {
@@ -105,7 +105,7 @@ export class Deployment {
     const startMs = sim.scheduler.nowMs;
     const stops = hosts.map(async (host) => {
       await sim.sleep(sim.random.real(0, spreadMs));
-      await sim.ask(host, 60_000, (member) => member.handOver(staysMember));
+      await sim.ask(host, 60_000, (member) => member.selfManagement.handOver(staysMember));
       await sim.sleep(0);
       this.kill(host);
     });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { currentHealth } from '../../src/member/status/health-check.js';
 import type { Host } from '../simulation/cluster.js';
 import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-managed-cluster.js';
 
@@ -10,14 +11,14 @@ test('a new replica replaces a killed leader, and is ready only with its vote', 
   const deployment = await Deployment.start(TEMPORARY);
   const { sim } = deployment;
   const [dead, ...others] = deployment.voters as [Host, Host, Host];
-  assert.equal(sim.member(dead).meters().failureTolerance, 1);
+  assert.equal(currentHealth(sim.member(dead).consensus)?.tolerance, 1);
   deployment.kill(dead);
   const leader = sim.member(await sim.electAny());
-  assert.equal(leader.meters().failureTolerance, 0);
+  assert.equal(currentHealth(leader.consensus)?.tolerance, 0);
 
   const added = await deployment.add(1);
   await deployment.untilVoters([...others, ...added], 1, 0);
-  assert.equal(leader.meters().failureTolerance, 1);
+  assert.equal(currentHealth(leader.consensus)?.tolerance, 1);
   await deployment.untilVoters([...others, ...added], 0, 30 * electionTimeoutMs);
   await sim.pass(200);
   for (const host of others) {
@@ -28,7 +29,7 @@ test('a new replica replaces a killed leader, and is ready only with its vote', 
       `remove ${dead.name}: it has made no progress for a long time`,
     ]);
   }
-  assert.deepEqual(leader.meters().automaticChanges, { add: 1, promote: 1, demote: 1, remove: 1 });
+  assert.deepEqual(leader.meters.automaticChanges, { add: 1, promote: 1, demote: 1, remove: 1 });
   assert.equal(deployment.counts.get('log: removed a learner'), 3);
 });
 
@@ -51,7 +52,10 @@ test('admits a replica once, also at the address of a member', async () => {
   assert.equal((await admit()).length, 4);
   assert.equal((await admit(second)).length, 4);
   await assert.rejects(admit(first, { id: 7n, peerURLs: [] }), { code: 'MEMBER_ID_EXISTS' });
-  const described = await sim.finish('the status', sim.member(deployment.leader).describeMembers());
+  const described = await sim.finish(
+    'the status',
+    sim.member(deployment.leader).reporter.describeMembers(),
+  );
   assert.deepEqual(
     described.map(({ phase }) => phase),
     ['joining', 'running', 'running', 'running'],
@@ -78,8 +82,8 @@ test('a voter that has given its vote away returns as a learner that serves', as
   await deployment.stop([leader]);
   await deployment.untilVoters(deployment.running, 1);
   await deployment.restart([leader]);
-  const { membership } = sim.member(leader);
-  assert.deepEqual([membership.isLearner, membership.servesClients], [true, true]);
+  const { membership, status } = sim.member(leader);
+  assert.deepEqual([status().isLearner, membership.servesClients], [true, true]);
   await deployment.withoutPause(leader, () => sim.pass(100));
 });
 
@@ -87,7 +91,7 @@ test('a learner that has announced its stop is not promoted', async () => {
   const deployment = await Deployment.start(PERSISTENT);
   const { sim } = deployment;
   const [learner] = (await deployment.add(1)) as [Host];
-  await sim.finish('the hand-over', sim.member(learner).handOver());
+  await sim.finish('the hand-over', sim.member(learner).selfManagement.handOver());
   const { membership } = sim.member(deployment.leader);
   const promotion = membership.change({ kind: 'promote', id: learner.id });
   await assert.rejects(sim.finish('it', promotion), { code: 'MEMBER_LEARNER_NOT_READY' });

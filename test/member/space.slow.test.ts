@@ -24,18 +24,20 @@ async function fill(
 }
 
 function compact(member: Member) {
-  return member.compact(CompactionRequest.encode({ revision: member.revision, physical: true }));
+  return member.maintenance.compact(
+    CompactionRequest.encode({ revision: member.revision, physical: true }),
+  );
 }
 
 async function fileBytes(member: Member): Promise<number> {
-  await Member.inspect(member).usage.measure();
+  await member.maintenance.disk.measure();
   return member.status().dbSizeBytes;
 }
 
 function untilReclaimed(member: Member): Promise<void> {
   return until(
     'the space is back',
-    async () => (await fileBytes(member)) < 1.4 * member.dataBytes + MIB,
+    async () => (await fileBytes(member)) < 1.4 * member.kv().bytes + MIB,
   );
 }
 
@@ -51,7 +53,7 @@ test('space comes back after each compaction, and garbage raises no alarm', asyn
   }
   await untilReclaimed(member);
   assert.deepEqual(member.maintenance.alarms(), []);
-  assert.equal((await member.hashKV(0)).revision, member.revision);
+  assert.equal((await member.maintenance.hashKV(0)).revision, member.revision);
 });
 
 test('reclaiming waits for free space, and continues after a restart', async (t) => {

@@ -7,7 +7,7 @@ import { CommandKind } from '../../src/kv/commands.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SystemRandom } from '../../src/lib/random.js';
 import { type KvResult, promised } from '../../src/member/api.js';
-import type { Credentials } from '../../src/member/identity/member-identity.js';
+import type { PeerCredentials } from '../../src/member/identity/member-identity.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
@@ -281,7 +281,7 @@ export function put(member: Member, key: string, value = Buffer.from('v')): Prom
 }
 
 /** Whether `member` accepts a connection of member 2, which has its timeline and no leader. */
-export function acceptsPeer({ identity }: Member, claims: Partial<Credentials> = {}): boolean {
+export function acceptsPeer({ identity }: Member, claims: Partial<PeerCredentials> = {}): boolean {
   const peer = { fromId: 2n, incarnation: { number: 1, id: 5n }, hasLeader: false };
   const own = identity.credentialsFor(2n);
   return identity.accepts({ ...own, ...peer, knownIncarnation: undefined, ...claims });

@@ -60,7 +60,7 @@ test('members ignore a committed command that they do not know, and log it', asy
 test('a member stores a new command version at once', async (t) => {
   const home = await memberHome(t, [1n]);
   const { member } = await home.start(undefined, { tuning: { flushIntervalMs: Infinity } });
-  await until('it has the version', () => member.commandVersion === COMMAND_VERSION);
+  await until('it has the version', () => member.kv().commandVersion === COMMAND_VERSION);
   await until('it is stored', () => !Member.inspect(member).applier.kv.hasChanges);
 });
 
@@ -72,7 +72,7 @@ test('a new kind of command is refused until all members understand it', async (
   const { member, home } = await startLeader(t);
   assert.equal((await put(member, 'key')).revision, 2);
   const compaction = CompactionRequest.encode({ revision: 2 });
-  await assert.rejects(member.compact(compaction), {
+  await assert.rejects(member.maintenance.compact(compaction), {
     code: 'KV_NOT_CAPABLE',
     message: new RegExp(`cluster has version ${COMMAND_VERSION}; upgrade`),
   });
@@ -81,13 +81,13 @@ test('a new kind of command is refused until all members understand it', async (
   const { lastIndex } = member.consensus.log;
   Member.inspect(member).node.propose(payload, Infinity, () => undefined);
   await until('it is applied', () => Member.inspect(member).applier.lastApplied > lastIndex);
-  assert.equal(member.compactRevision, -1);
+  assert.equal(member.kv().compactRevision, -1);
   await member.stop();
 
   const upgraded = await home.start(undefined, { tuning: { commandVersion: NEXT } });
   await until('the incarnation is published', () => upgraded.member.isPublished);
-  assert.equal(upgraded.member.commandVersion, NEXT);
-  await upgraded.member.compact(compaction);
+  assert.equal(upgraded.member.kv().commandVersion, NEXT);
+  await upgraded.member.maintenance.compact(compaction);
   await upgraded.member.stop();
 
   // The way back is closed, and nothing was changed.
@@ -95,7 +95,7 @@ test('a new kind of command is refused until all members understand it', async (
     code: 'MEMBER_OUTDATED',
   });
   const { member: last } = await home.start(undefined, { tuning: { commandVersion: NEXT + 1 } });
-  await until('the history is compacted', () => last.compactRevision === 2);
+  await until('the history is compacted', () => last.kv().compactRevision === 2);
 });
 
 test('a member that is too old for its cluster stops before the next command, and a newer one continues', async (t) => {
@@ -135,7 +135,7 @@ test('a member that is too old for its cluster stops before the next command, an
 
 test('a new cluster records the time of leases before all its members have started', async (t) => {
   const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
-  assert.equal(member.commandVersion, FIRST_COMMAND_VERSION);
+  assert.equal(member.kv().commandVersion, FIRST_COMMAND_VERSION);
   await write(member, CommandKind.leaseCheckpoint, LeaseCheckpoints.encode({}));
 });
 

@@ -4,16 +4,16 @@ import fc from 'fast-check';
 import { MAX_MANAGED_LEARNERS } from '../../src/member/membership/reconfiguration.js';
 import {
   isChangeDue,
-  type MemberHealth,
+  type ObservedMember,
   removalReason,
   wantedVoters,
-} from '../../src/member/membership/wanted-voters.js';
+} from '../../src/member/autopilot/wanted-voters.js';
 
 /**
  * Members from a text such as `a, b silent=5, c learner`. The first one leads. Without further
  * words, a member is a healthy managed voter with a persistent directory, on a host of its own.
  */
-function membersOf(text: string): MemberHealth[] {
+function membersOf(text: string): ObservedMember[] {
   return text.split(', ').map((sketch, position) => {
     const [name = '', ...words] = sketch.split(' ');
     const is = (word: string) => words.includes(word);
@@ -40,10 +40,10 @@ function membersOf(text: string): MemberHealth[] {
   });
 }
 
-const wantedOf = (members: readonly MemberHealth[], voters: number) =>
+const wantedOf = (members: readonly ObservedMember[], voters: number) =>
   wantedVoters(members, { voters, knowsZones: true });
 
-const namesOf = (members: readonly MemberHealth[]) =>
+const namesOf = (members: readonly ObservedMember[]) =>
   members
     .map(({ name }) => name)
     .sort()
@@ -135,9 +135,9 @@ for (const [title, text, expected, voters = 3] of [
   });
 }
 
-const toleranceOf = (voters: readonly MemberHealth[]) =>
+const toleranceOf = (voters: readonly ObservedMember[]) =>
   voters.filter(({ isHealthy }) => isHealthy).length - Math.floor(voters.length / 2) - 1;
-const votersOf = (members: readonly MemberHealth[]) => members.filter((one) => !one.isLearner);
+const votersOf = (members: readonly ObservedMember[]) => members.filter((one) => !one.isLearner);
 
 const anyMembers = fc
   .array(

@@ -88,7 +88,7 @@ test('limits the keys that a transaction visits, also deleted ones', async (t) =
 /** Sends writes together, and waits for them. Returns how many did not have to wait for others. */
 async function startedAtOnce(member: Member, count: number, write: (i: number) => unknown) {
   const writes = times(count, write);
-  const started = member.meters().pendingProposals;
+  const started = member.meters.proposals.pendingCount;
   await Promise.all(writes);
   return started;
 }

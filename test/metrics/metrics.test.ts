@@ -1,33 +1,34 @@
 import assert from 'node:assert/strict';
 import { readFileSync, statSync } from 'node:fs';
-import { test } from 'node:test';
+import { test, type TestContext } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parse } from 'yaml';
 import { ConnectionBudget } from '../../src/admission/connection-budget.js';
 import { MemoryBudget } from '../../src/admission/memory-budget.js';
-import { exponentialBounds, Histogram, OutcomeHistograms } from '../../src/lib/histogram.js';
-import { MaintenanceMeters, type MemberMeters } from '../../src/member/status/meters.js';
+import { exponentialBounds, Histogram } from '../../src/lib/histogram.js';
 import { metricsPage } from '../../src/metrics/metrics.js';
-import { MetricsText } from '../../src/metrics/text.js';
+import { counter, formatMetrics, gauge, histogram } from '../../src/metrics/text.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { Status } from '../../src/rpc/status.js';
 import { DiskMeters } from '../../src/storage/leveldb/level-disk.js';
 import { PeerMeters } from '../../src/transport/peer-meters.js';
-import { FakeMember } from '../api/fake-member.js';
+import { startLeader } from '../member/support.js';
 import { until } from '../until.js';
 import { DASHBOARD_QUERIES, RULES } from './shipped.js';
 
 test('writes values, labels and histograms in the format of Prometheus', () => {
-  const out = new MetricsText();
-  out.counter('calls_total', 'Calls.', 41);
-  out.gauge('height', 'By name.', [
-    [{ name: 'a "b"\\\n' }, 2],
-    [{ name: 'c' }, true],
-  ]);
-  const histogram = new Histogram(exponentialBounds(0.5, 2, 3));
-  for (const figure of [0.25, 0.5, 0.75, 4]) histogram.observe(figure);
-  out.histogram('took_seconds', 'Time.', [[{ To: 'b' }, histogram]]);
-  assert.deepEqual(out.text.split('\n'), [
+  const times = new Histogram(exponentialBounds(0.5, 2, 3));
+  for (const figure of [0.25, 0.5, 0.75, 4]) times.observe(figure);
+  const text = formatMetrics({
+    calls_total: counter('Calls.', 41),
+    left_out: gauge('Has no value.', null),
+    height: gauge('By name.', [
+      [{ name: 'a "b"\\\n' }, 2],
+      [{ name: 'c' }, true],
+    ]),
+    took_seconds: histogram('Time.', [[{ To: 'b' }, times]]),
+  });
+  assert.deepEqual(text.split('\n'), [
     '# HELP calls_total Calls.',
     '# TYPE calls_total counter',
     'calls_total 41',
@@ -47,57 +48,12 @@ test('writes values, labels and histograms in the format of Prometheus', () => {
   ]);
 });
 
-const initialMeters: MemberMeters = {
-  shedRequests: 0,
-  shedCaller: ['', '10.0.0.7', 1],
-  recentLeaders: [],
-  automaticRestore: undefined,
-  leaderChanges: 0,
-  lateHeartbeats: 0,
-  sentSnapshots: { succeeded: 0, failed: 0 },
-  isDamaged: false,
-  slowApplies: 0,
-  pendingProposals: 0,
-  failedProposals: 0,
-  readIndexes: { slow: 0, failed: 0 },
-  applies: new OutcomeHistograms([1]),
-  durations: new OutcomeHistograms([1]),
-  keys: 0,
-  compactRevision: -1,
-  kv: { puts: 0, putBytes: 0, deletes: 0, ranges: 0, txns: 0, compacted: 0 },
-  maintenance: new MaintenanceMeters(),
-  leases: { active: 0, granted: 0, removed: 0, renewed: 0, expired: 0 },
-  watches: { open: 0, slow: 0, sentEvents: 0 },
-  quotaBytes: null,
-  memory: { usedBytes: 0, maxBytes: Infinity },
-  alarms: [],
-  disk: { freeBytes: Infinity, isLow: false, isNeeded: false },
-  commandVersion: 1,
-  isLearner: false,
-  automaticChanges: { add: 0, promote: 0, demote: 0, remove: 0 },
-  findings: [],
-  failureTolerance: null,
-  members: [],
-  followers: [],
-};
-
-/** With these, a member has the metrics that are missing while their feature is off. */
-const everything: MemberMeters = {
-  ...initialMeters,
-  quotaBytes: 1,
-  memory: { usedBytes: 0, maxBytes: 1 },
-  disk: { ...initialMeters.disk, freeBytes: 1 },
-  failureTolerance: 1,
-};
-
-function pageOf(calls: CallMeters) {
-  const member = new FakeMember();
+/** The page of a leader with all limits and with backups, so that no metric is left out. */
+async function pageOf(t: TestContext, calls: CallMeters) {
+  const { member } = await startLeader(t, { quotaBytes: 2 ** 30, maxMemoryBytes: 2 ** 30 });
+  await member.maintenance.disk.measure();
   return metricsPage({
-    member: {
-      recentHealth: () => member.recentHealth(),
-      status: () => member.status(),
-      meters: () => everything,
-    },
+    member,
     disk: new DiskMeters(),
     backups: {
       counts: { completed: 1, failed: 0, latestTime: null, latestBytes: 0 },
@@ -114,10 +70,10 @@ function pageOf(calls: CallMeters) {
   });
 }
 
-test('lists each gRPC method with every status code from the start, as etcd does', async () => {
+test('lists each gRPC method with every status code from the start, as etcd does', async (t) => {
   const calls = new CallMeters(true);
   const watch = calls.of('/etcdserverpb.Watch/Watch', true);
-  const page = pageOf(calls);
+  const page = await pageOf(t, calls);
   const labels = 'grpc_method="Watch",grpc_service="etcdserverpb.Watch",grpc_type="bidi_stream"}';
   const before = await page.text();
   assert.equal(before.match(/^grpc_server_handled_total\{/gm)?.length, Object.keys(Status).length);
@@ -129,8 +85,8 @@ test('lists each gRPC method with every status code from the start, as etcd does
   );
 });
 
-test('the delay of the event loop does not include the interval of its timer', async () => {
-  const page = pageOf(new CallMeters(false));
+test('the delay of the event loop does not include the interval of its timer', async (t) => {
+  const page = await pageOf(t, new CallMeters(false));
   // With the interval of 200 ms, no value would ever be below it.
   await until('the event loop is on time', async () => {
     await sleep(500);
@@ -149,8 +105,8 @@ function metricsIn(expression: string): string[] {
   return names.filter((name) => name !== 'up');
 }
 
-test('the dashboard and the alerts use only metrics that a member has', async () => {
-  const text = await pageOf(new CallMeters(true)).text();
+test('the dashboard and the alerts use only metrics that a member has', async (t) => {
+  const text = await (await pageOf(t, new CallMeters(true))).text();
   const names = new Set([...text.matchAll(/^# TYPE (\S+)/gm)].map(([, name]) => name));
   const used = [...DASHBOARD_QUERIES, ...RULES.map(({ expr }) => expr)].flatMap(metricsIn);
   assert.ok(used.length > 20);
@@ -168,8 +124,8 @@ function namesIn(page: string): string[] {
   );
 }
 
-test('docs/reference/metrics-and-logs.md lists the metrics of raftkv, and no others', async () => {
-  const text = await pageOf(new CallMeters(true)).text();
+test('docs/reference/metrics-and-logs.md lists the metrics of raftkv, and no others', async (t) => {
+  const text = await (await pageOf(t, new CallMeters(true))).text();
   const served = new Set(text.match(/(?<=^# TYPE )raftkv_\w+/gm));
   const page = readFileSync('docs/reference/metrics-and-logs.md', 'utf8');
   const listed = new Set(namesIn(page).filter((name) => /^raftkv_\w/.test(name)));

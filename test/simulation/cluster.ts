@@ -3,7 +3,7 @@ import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
 import { crc32 } from '../../src/lib/crc32.js';
 import { asError, RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
-import type { MembershipChange } from '../../src/member/membership/change-reporter.js';
+import type { MembershipChange } from '../../src/member/environment.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
 import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';

@@ -199,7 +199,7 @@ const mutations: readonly Mutation[] = [
 ];
 
 function dropRenewals(member: Member): void {
-  override(member, 'leaseKeepAlive', (original) => async () => ({
+  override(member.leases, 'keepAlive', (original) => async () => ({
     ...(await original(1n)),
     ttlSeconds: 2,
   }));

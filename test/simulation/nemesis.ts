@@ -89,7 +89,9 @@ export const FAULTS = {
   'leadership transfer'({ sim, leader, target, random }) {
     const id = random.chance(0.3) ? undefined : target.id;
     // The transfer may fail. Only the invariants count.
-    void sim.ask(leader, 0, (member) => member.transferLeadership(id).catch(() => undefined));
+    void sim.ask(leader, 0, (member) =>
+      member.membership.transferLeadership(id).catch(() => undefined),
+    );
   },
   'needless snapshot'({ sim, leader, target }) {
     void sim.ask(leader, 0, async (member) => {

@@ -174,7 +174,7 @@ export class Oracle {
       api.RangeRequest.decode(api.RangeRequest.encode(request)),
     );
     const [first] = ranges as [api.RangeRequest];
-    const { revision: oldest, compactRevision } = first.serializable ? member : this.model;
+    const { revision: oldest, compactRevision } = first.serializable ? member.kv() : this.model;
     const name = `a read at ${member.options.name} that began at revision ${oldest}, ${JSON.stringify(requests)},`;
     const success = ranges.map((value) => ({ request: { case: 'requestRange', value } }) as const);
     const outcome = await outcomeOf((done) => {

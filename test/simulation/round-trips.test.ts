@@ -82,11 +82,11 @@ function applyLate(sim: Simulation, host: Host): void {
 
 test('the leader renews no lease whose revocation a follower has answered', async () => {
   const { sim, leader, follower } = await apart(3);
-  const { id } = await sim.finish('the grant', sim.member(leader).leaseGrant(60, 0n));
+  const { id } = await sim.finish('the grant', sim.member(leader).leases.grant(60, 0n));
   applyLate(sim, leader);
 
-  await sim.finish('the revocation', sim.member(follower).leaseRevoke(id));
-  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leaseKeepAlive(id));
+  await sim.finish('the revocation', sim.member(follower).leases.revoke(id));
+  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leases.keepAlive(id));
   assert.equal(ttlSeconds, 0);
 });
 
@@ -106,12 +106,12 @@ test('nor one that has ended with its user', async () => {
   await change(AuthOperation.userGrantRole, role);
   await change(AuthOperation.enable, Buffer.alloc(0));
   const asUser = { caller: { user: 'user', revision: null } };
-  const { id } = await sim.finish('the grant', member.leaseGrant(60, 0n, asUser));
+  const { id } = await sim.finish('the grant', member.leases.grant(60, 0n, asUser));
   await sim.pass(ROUND_TRIP_MS);
   applyLate(sim, leader);
 
   await change(AuthOperation.userDelete, AuthUserDeleteRequest.encode({ name: 'user' }));
-  const { ttlSeconds } = await sim.finish('the renewal', member.leaseKeepAlive(id, asRoot));
+  const { ttlSeconds } = await sim.finish('the renewal', member.leases.keepAlive(id, asRoot));
   assert.equal(ttlSeconds, 0);
 });
 
@@ -138,12 +138,12 @@ function sendRestoreStep(sim: Simulation, host: Host, step: Step, data: Buffer) 
 test('nor one that has ended with a restore', async () => {
   const { sim, leader, follower } = await apart(3);
   const backup = await backupAt(sim, leader);
-  const { id } = await sim.finish('the grant', sim.member(leader).leaseGrant(60, 0n));
+  const { id } = await sim.finish('the grant', sim.member(leader).leases.grant(60, 0n));
   for (const step of [Step.BEGIN, Step.UPLOAD]) await sendRestoreStep(sim, leader, step, backup);
   applyLate(sim, leader);
 
   await sendRestoreStep(sim, follower, Step.FINISH, backup);
-  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leaseKeepAlive(id));
+  const { ttlSeconds } = await sim.finish('the renewal', sim.member(leader).leases.keepAlive(id));
   assert.equal(ttlSeconds, 0);
 });
 

@@ -76,7 +76,7 @@ export async function runSeed(options: SimulationOptions): Promise<void> {
   const isQuiet = leaders.size === elections || cluster.hosts.some(({ isDamaged }) => isDamaged);
   assertInvariant(isQuiet, 'progress', () => 'a healthy cluster elected a new leader');
   await sim.settle();
-  const sizes = (): Set<unknown> => new Set(sim.members.map(({ member }) => member?.dataBytes));
+  const sizes = (): Set<unknown> => new Set(sim.members.map(({ member }) => member?.kv().bytes));
   await sim.until('the same compacted history on all members', () => sizes().size === 1);
 }
 

@@ -139,7 +139,7 @@ test('a member stops when a snapshot shows that it is too old for its cluster', 
     cluster.boot(host, { commandVersion: COMMAND_VERSION + 1 });
   }
   const leader = await sim.electAny();
-  await sim.until('the upgrade', () => sim.member(leader).commandVersion > COMMAND_VERSION);
+  await sim.until('the upgrade', () => sim.member(leader).kv().commandVersion > COMMAND_VERSION);
   const learner = await addLearner(sim, leader);
   // No later entry reveals the version instead.
   sim.member(leader).peerHandler.forwardProposals = async () => null;

@@ -120,7 +120,7 @@ test('refuses a log that ends before the last applied entry', async (t) => {
   await member.close();
   await assert.rejects(
     open(member.disk),
-    /through 11, but the log ends with 10: saved entries are gone/,
+    /through 11, but the log ends with 10: the log has lost saved entries/,
   );
 });
 
@@ -134,7 +134,7 @@ for (const how of ['missing', 'empty', 'older than the log']) {
     if (how === 'missing') await member.disk.remove('kv-0');
     if (how === 'empty') await rewrite(member.disk, 'kv-0', []);
     const again = await open(member.disk);
-    assert.throws(() => again.keySpace.kv.changes, { code: 'MEMBER_REPAIRING' });
+    assert.throws(() => again.keySpace.kv.changes, { code: 'MEMBER_DATA_UNAVAILABLE' });
     assert.equal(again.raftStore.knownMembers.length, 3);
     await again.close();
   });
@@ -144,7 +144,7 @@ test('a backup ends as unavailable when its database is closed, as for the insta
   const member = await memberWith(t, 3);
   const backup = member.keySpace.openBackup(0, 1n);
   await member.close();
-  await assert.rejects(backup.nextChunk(), { code: 'MEMBER_REPAIRING' });
+  await assert.rejects(backup.nextChunk(), { code: 'MEMBER_DATA_UNAVAILABLE' });
   await backup.close();
 });
 

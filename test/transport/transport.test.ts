@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { Credentials } from '../../src/member/identity/member-identity.js';
+import type { PeerCredentials } from '../../src/member/identity/member-identity.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
@@ -147,7 +147,7 @@ test('members exchange their incarnations when a connection opens, and each can 
       new TestMember(t, id, {
         identity: {
           latestIncarnation: () => ({ number: 9, id }),
-          accepts({ fromId, incarnation, knownIncarnation }: Credentials) {
+          accepts({ fromId, incarnation, knownIncarnation }: PeerCredentials) {
             seen.set(id, [fromId, incarnation?.id, knownIncarnation?.id]);
             return id !== refusing;
           },

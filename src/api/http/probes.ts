@@ -53,7 +53,7 @@ export function probes(
       });
   const serializableRead = localRead(isRefusal);
   // A member whose data is being replaced is not ready, but must not be restarted.
-  const anyAnswer = localRead((error) => isRefusal(error) || isRepair(error));
+  const anyAnswer = localRead((error) => isRefusal(error) || isDataUnavailable(error));
   const livenessRead: Check = async () => (member.isReplacingData ? undefined : anyAnswer());
   const nonLearner: Check = async () => {
     if (!member.membership.servesClients) throw new Error('not supported for learner');
@@ -73,7 +73,7 @@ export function probes(
 
   // Reads may work while the disks of a majority hang, because heartbeats confirm them.
   const commit: Check = async () => {
-    const health = await member.recentHealth();
+    const health = await member.reporter.recentHealth();
     if (health && health.tolerance < 0) throw new Error('no majority of the voters stores entries');
   };
 
@@ -118,7 +118,7 @@ export function probes(
 
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<ProbeReply> {
-  const { serves, summary, findings } = judge(await member.describeMembers('recent'));
+  const { serves, summary, findings } = judge(await member.reporter.describeMembers('recent'));
   if (!serves) return { status: 503, text: `${summary.message}\n` };
   const needed = withCode(findings, 'VOTERS_NEEDED');
   if (!needed?.memberIds.includes(member.memberId)) return { status: 200, text: 'ok\n' };
@@ -144,8 +144,8 @@ function isRefusal(error: Error): boolean {
   );
 }
 
-function isRepair(error: Error): boolean {
-  return error instanceof MemberError && error.code === 'MEMBER_REPAIRING';
+function isDataUnavailable(error: Error): boolean {
+  return error instanceof MemberError && error.code === 'MEMBER_DATA_UNAVAILABLE';
 }
 
 /** Returns one probe that runs all `checks`, and one probe for each single check. */

@@ -3,7 +3,7 @@ import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
 import { voterCountProblem } from '../../lib/voters.js';
 import { hasVote, type MemberApi, promised } from '../../member/api.js';
-import { missingVoters } from '../../member/membership/lost-majority.js';
+import { missingVoters } from '../../member/status/majority-check.js';
 import { judge } from '../../member/status/verdict.js';
 import { SetVoterCount } from '../../rpc/generated/raftkv.commands.js';
 import {
@@ -22,14 +22,14 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
   // Unauthenticated clients share one round of requests, so that they cannot flood the peers.
   let round: Promise<string[]> | null = null;
   const findMissing = (): Promise<string[]> =>
-    (round ??= member
+    (round ??= member.reporter
       .describeMembers()
       .then(missingVoters)
       .finally(() => (round = null)));
   return {
     unary: new Map([
       unary(ClusterStatusService.Members, logger, async () => {
-        const members = await member.describeMembers();
+        const members = await member.reporter.describeMembers();
         const isSelfManaged = members.some(({ phase }) => phase !== '');
         const wantedVoters = isSelfManaged ? member.voterCount : 0;
         const respondingMemberId = member.memberId;
@@ -60,7 +60,7 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
       }),
       unary(ClusterStatusService.LeaseOwners, logger, async (_request, call) => {
         await member.linearizableRead();
-        return (await member.leases(call, true)).body;
+        return (await member.leases.list(call, true)).body;
       }),
     ]),
     streams: new Map(),
@@ -69,7 +69,7 @@ export function clusterStatusService(member: MemberApi, logger: Logger): Service
 
 /** The names of the voters that are not healthy, if the cluster cannot commit without them. */
 export async function stalledVoters(member: MemberApi): Promise<string[]> {
-  const health = await member.recentHealth();
+  const health = await member.reporter.recentHealth();
   if (health === undefined || health.tolerance >= 0) return [];
   return health.unhealthyIds
     .filter((id) => hasVote(member.consensus.configuration, id))

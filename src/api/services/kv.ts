@@ -120,7 +120,9 @@ export function kvService(
         KVService.Compact,
         () => undefined,
         (_, encoded, context, done) =>
-          void member.compact(encoded, context).then((result) => done(null, result), done),
+          void member.maintenance
+            .compact(encoded, context)
+            .then((result) => done(null, result), done),
       ),
     ]),
     streams: new Map([[KVService.RangeStream.path, rangeStreamHandler(member, encoder, logger)]]),

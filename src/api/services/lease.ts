@@ -28,15 +28,15 @@ export function leaseService(
   return {
     unary: new Map([
       unary(LeaseService.LeaseGrant, logger, async ({ TTL, ID }, call) => {
-        const { id, ttlSeconds, revision } = await member.leaseGrant(TTL, ID, call);
+        const { id, ttlSeconds, revision } = await member.leases.grant(TTL, ID, call);
         return encoder.encode(revision, LeaseGrantResponse.encode({ ID: id, TTL: ttlSeconds }));
       }),
       unary(LeaseService.LeaseRevoke, logger, async ({ ID }, call) => {
-        const { revision, body } = await member.leaseRevoke(ID, call);
+        const { revision, body } = await member.leases.revoke(ID, call);
         return encoder.encode(revision, body);
       }),
       unary(LeaseService.LeaseTimeToLive, logger, async ({ ID, keys: withKeys }, call) => {
-        const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leaseTimeToLive(
+        const { revision, ttlSeconds, grantedTtlSeconds, keys } = await member.leases.timeToLive(
           ID,
           withKeys,
           call,
@@ -49,7 +49,7 @@ export function leaseService(
         return encoder.encode(revision, Buffer.concat([times, keys]));
       }),
       unary(LeaseService.LeaseLeases, logger, async (_request, call) => {
-        const { revision, body } = await member.leases(call);
+        const { revision, body } = await member.leases.list(call);
         return encoder.encode(revision, body);
       }),
     ]),
@@ -113,7 +113,7 @@ export function keepAliveStream(
     const renewal: Renewal = { response: null };
     renewals.push(renewal);
     context.budget.charge(RENEWAL_BYTES);
-    member.leaseKeepAlive(id, call).then(
+    member.leases.keepAlive(id, call).then(
       ({ ttlSeconds, revision }) => {
         if (isOver) return;
         renewal.response = encoder.encode(

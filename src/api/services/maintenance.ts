@@ -46,7 +46,11 @@ export function maintenanceService(
         encoder.encode(member.revision, encodeStatus(member)),
       ),
       unary(MaintenanceService.HashKV, logger, async ({ revision }) => {
-        const { hash, compactRevision, revision: hashRevision } = await member.hashKV(revision);
+        const {
+          hash,
+          compactRevision,
+          revision: hashRevision,
+        } = await member.maintenance.hashKV(revision);
         return encoder.encode(
           member.revision,
           HashKVResponse.encode({ hash, compactRevision, hashRevision }),
@@ -55,7 +59,7 @@ export function maintenanceService(
       // In etcd this is the CRC of the database file. Here it is the hash of the keys, which can be
       // compared between members.
       unary(MaintenanceService.Hash, logger, async () => {
-        const { hash } = await member.hashKV(0);
+        const { hash } = await member.maintenance.hashKV(0);
         return encoder.encode(member.revision, HashResponse.encode({ hash }));
       }),
       unary(MaintenanceService.Alarm, logger, async (request, call) => {
@@ -84,7 +88,7 @@ async function moveLeader(member: MemberApi, target: bigint): Promise<void> {
   const { leaderId, memberId } = member.status();
   if (target === memberId && leaderId === memberId) return;
   try {
-    await member.transferLeadership(target);
+    await member.membership.transferLeadership(target);
   } catch (thrown) {
     const isTimeout = thrown instanceof MemberError && thrown.code === 'MEMBER_TIMEOUT';
     throw isTimeout ? new StatusError(LEADER_TRANSFER_TIMEOUT) : thrown;
@@ -168,7 +172,7 @@ const MAX_SNAPSHOTS = 8;
 
 /** Maintenance.Snapshot: sends a backup of this member. */
 export function snapshotHandler(
-  member: Pick<MemberApi, 'openBackup' | 'linearizableRead' | 'recentHealth'>,
+  member: Pick<MemberApi, 'openBackup' | 'linearizableRead' | 'reporter'>,
   logger: Logger,
 ): StreamHandler {
   const open = new CallerTree();
@@ -193,14 +197,14 @@ export function snapshotHandler(
  * most.
  */
 async function catchUp(
-  member: Pick<MemberApi, 'linearizableRead' | 'recentHealth'>,
+  member: Pick<MemberApi, 'linearizableRead' | 'reporter'>,
   call: RequestContext,
 ): Promise<boolean> {
   try {
     await member.linearizableRead(call);
     return true;
   } catch (thrown) {
-    const health = await member.recentHealth();
+    const health = await member.reporter.recentHealth();
     if (health && health.tolerance >= 0) throw thrown;
     return false;
   }

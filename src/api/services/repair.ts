@@ -20,14 +20,14 @@ export function repairService(
     }
     member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
     const isMeant = memberId === member.memberId;
-    const plan = await (isMeant ? member.announceRepair() : member.planRepair());
+    const plan = await (isMeant ? member.repair.announce() : member.repair.plan());
     if (memberId === 0n) return RepairResponse.encode(plan);
     const refusal = isMeant ? plan.refusal : `the call has reached ${plan.name}`;
     if (refusal !== '') {
       const message = `raftkv: nothing was repaired: ${refusal}`;
       throw new StatusError({ code: Status.FAILED_PRECONDITION, message });
     }
-    member.stopForRepair();
+    member.repair.restart();
     return RepairResponse.encode(plan);
   });
   return { unary: new Map([repair]), streams: new Map() };

@@ -10,7 +10,7 @@ import {
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import {
-  checkpointOf,
+  toCheckpoint,
   encodeLeaseKey,
   encodeLeaseRecord,
   LEASE_MEMORY_BYTES,
@@ -352,7 +352,7 @@ export class EtcdBackup {
       throw inconsistent('lease', key);
     }
     this.#leases.add(id);
-    const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
+    const remainingSeconds = toCheckpoint(lease.remainingSeconds, ttlSeconds);
     const grantIndex = FIRST_ENTRY.index;
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds, owner: '' });
     return { table: 'lease', key: encodeLeaseKey(masked(id, this.leaseMask)), value: record };

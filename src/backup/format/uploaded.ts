@@ -14,7 +14,7 @@ import {
 import { encodeLeaseKey } from '../../kv/lease-table.js';
 import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
 import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
-import { BLOCK_BYTES, blockKey, removalsOf, restoreRefused } from '../../kv/restore.js';
+import { BLOCK_BYTES, blockKey, blockRemovals, restoreRefused } from '../../kv/restore.js';
 import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
 import { formatId } from '../../lib/ids.js';
 import type { Logger } from '../../lib/logger.js';
@@ -42,7 +42,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   const problem = await problemOf(store, open);
   if (problem !== null) {
     const lease: KvWrite = { table: 'lease', key: encodeLeaseKey(upload.id), value: null };
-    await store.write([lease, ...removalsOf(upload), stateWrite(state)]);
+    await store.write([lease, ...blockRemovals(upload), stateWrite(state)]);
     logger.error({ reason: problem }, 'did not restore an invalid backup');
     return null;
   }
@@ -57,7 +57,7 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   }
   const restored = restoredState(state, backup, upload, logger);
   const auth = await mergedAuth(store, authWrites);
-  await store.write([...auth, ...removalsOf(upload), stateWrite(restored)]);
+  await store.write([...auth, ...blockRemovals(upload), stateWrite(restored)]);
   return {
     timelineId: formatId(upload.id),
     backupRevision: backup.revision,

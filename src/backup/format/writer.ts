@@ -5,7 +5,7 @@ import { FIRST_REVISION, NEVER_COMPACTED } from '../../kv/mvcc.js';
 import type { KvStore } from '../../kv/ports.js';
 import { decodeChunk, REVISION_BYTES } from '../../kv/revision-chunks.js';
 import { readTimeline, timelineChain } from '../../kv/timeline.js';
-import { deletedKeyOf } from '../../kv/wire/key-value.js';
+import { extractDeletedKey } from '../../kv/wire/key-value.js';
 import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
 import { bboltChunks, type Bucket, type Pair } from './bbolt.js';
 import { withHash } from './hash.js';
@@ -85,7 +85,7 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
     for (const [, chunk] of page) {
       for (const { main, sub, kv } of decodeChunk(chunk)) {
         last = main;
-        const deleted = deletedKeyOf(kv);
+        const deleted = extractDeletedKey(kv);
         yield [revisionKey(main, sub, deleted !== null), deleted ?? kv];
       }
     }

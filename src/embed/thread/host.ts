@@ -145,10 +145,10 @@ async function runMember(
     throw failure;
   }
   // The handover can take seconds. Meanwhile the member still serves other processes' nodes.
-  await server.member.handOver(await nodes.hasSuccessor());
+  await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();
-  return server.member.hasLeft;
+  return server.member.selfManagement.hasLeft;
 }
 
 async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> {

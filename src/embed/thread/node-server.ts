@@ -12,7 +12,7 @@ import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
-import type { MembershipChange } from '../../member/membership/change-reporter.js';
+import type { MembershipChange } from '../../member/environment.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
@@ -189,11 +189,12 @@ export class NodeServer {
 
 /** @param target an id or a name. If empty, selects the member with the most complete log */
 async function transferLeadership(member: Member, target: string): Promise<void> {
-  if (target === '') return member.transferLeadership();
+  if (target === '') return member.membership.transferLeadership();
   const record = member
     .members()
     .find(({ id, name }) => name === target || formatPaddedId(id) === target);
-  if (record !== undefined || !member.isLeader) return member.transferLeadership(record?.id ?? 0n);
+  if (record !== undefined || !member.isLeader)
+    return member.membership.transferLeadership(record?.id ?? 0n);
   const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
   throw new MemberError(
     'MEMBER_BAD_TRANSFEREE',

@@ -99,11 +99,11 @@ export class AuthStore {
   }
 
   mayRead(user: string, range: KeyRange): boolean {
-    return this.hasRole(user, ROOT) || this.#rangesOf(user)?.read.covers(range) === true;
+    return this.hasRole(user, ROOT) || this.#permittedRanges(user)?.read.covers(range) === true;
   }
 
   mayWrite(user: string, range: KeyRange): boolean {
-    return this.hasRole(user, ROOT) || this.#rangesOf(user)?.write.covers(range) === true;
+    return this.hasRole(user, ROOT) || this.#permittedRanges(user)?.write.covers(range) === true;
   }
 
   setEnabled(isEnabled: boolean): void {
@@ -156,17 +156,17 @@ export class AuthStore {
     return Buffer.concat([AuthSettings.encode(this.#settings), ...users, ...roles]);
   }
 
-  #rangesOf(name: string): UserRanges | undefined {
+  #permittedRanges(name: string): UserRanges | undefined {
     const known = this.#ranges.get(name);
     if (known !== undefined) return known;
     const user = this.#users.get(name);
     if (user === undefined) return undefined;
     const permissions = user.roles.flatMap((role) => this.#roles.get(role)?.permissions ?? []);
-    const rangesOf = (type: number) =>
+    const keySet = (type: number) =>
       new KeySet(
         permissions.filter((it) => it.type === type || it.type === PermissionType.readWrite),
       );
-    const ranges = { read: rangesOf(PermissionType.read), write: rangesOf(PermissionType.write) };
+    const ranges = { read: keySet(PermissionType.read), write: keySet(PermissionType.write) };
     this.#ranges.set(name, ranges);
     return ranges;
   }

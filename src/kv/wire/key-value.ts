@@ -1,5 +1,5 @@
 import type { BufferPool } from '../../lib/buffer-pool.js';
-import { EMPTY } from '../../rpc/message.js';
+import { KeyValue } from '../../rpc/generated/mvccpb.js';
 import {
   bigVarintSize,
   DELIMITED,
@@ -28,14 +28,8 @@ const VALUE = tagOf(5, DELIMITED);
 const LEASE = tagOf(6, VARINT);
 
 /** mvccpb.KeyValue, with the key as a string. */
-export interface StoredKeyValue {
+export interface StoredKeyValue extends Omit<KeyValue, 'key'> {
   readonly key: KeyString;
-  readonly createRevision: number;
-  readonly modRevision: number;
-  readonly version: number;
-  /** A view into the decoded buffer. */
-  readonly value: Buffer;
-  readonly lease: bigint;
 }
 
 /** A `version` of 0 means a deletion: only key and modRevision are encoded. */
@@ -77,33 +71,17 @@ export function encodeKeyValue(
   return target;
 }
 
-/** @throws MalformedMessageError */
+/** The value is a view into `bytes`. @throws MalformedMessageError */
 export function decodeKeyValue(bytes: Uint8Array): StoredKeyValue {
-  const reader = new WireReader(bytes);
-  let key: KeyString = '';
-  let createRevision = 0;
-  let modRevision = 0;
-  let version = 0;
-  let value = EMPTY;
-  let lease = 0n;
-  while (!reader.atEnd()) {
-    const tag = reader.tag('KeyValue');
-    if (tag === KEY) key = reader.key();
-    else if (tag === CREATE_REVISION) createRevision = reader.int53();
-    else if (tag === MOD_REVISION) modRevision = reader.int53();
-    else if (tag === VERSION) version = reader.int53();
-    else if (tag === VALUE) value = reader.bytes();
-    else if (tag === LEASE) lease = reader.int64();
-    else reader.skip(tag);
-  }
-  return { key, createRevision, modRevision, version, value, lease };
+  const kv = KeyValue.decode(bytes);
+  return { ...kv, key: kv.key.toString('latin1') };
 }
 
 /**
  * If the encoded KeyValue is a deletion, returns a view that contains only the key, as etcd stores
  * it. Otherwise returns null.
  */
-export function deletedKeyOf(kv: Buffer): Buffer | null {
+export function extractDeletedKey(kv: Buffer): Buffer | null {
   const reader = new WireReader(kv);
   reader.skip(reader.tag('KeyValue'));
   return kv[reader.position] === MOD_REVISION ? kv.subarray(0, reader.position) : null;

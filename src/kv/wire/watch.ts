@@ -17,12 +17,9 @@ export function encodeWatchId(watchId: bigint): Buffer {
   return new WireWriter().int64(2, watchId).finish();
 }
 
-export interface WatchNotice {
-  readonly created?: boolean;
-  readonly canceled?: boolean;
-  readonly compactRevision?: number;
-  readonly cancelReason?: string;
-}
+export type WatchNotice = Partial<
+  Pick<WatchResponse, 'created' | 'canceled' | 'compactRevision' | 'cancelReason'>
+>;
 
 /** A response without events. */
 export function encodeWatchNotice(watchId: bigint, notice: WatchNotice): Buffer {

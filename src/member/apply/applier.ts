@@ -1,13 +1,11 @@
 import { MEMBER } from '../../admission/callers.js';
-import type { TurnScheduler } from '../../admission/turn-scheduler.js';
 import type { Backup } from '../../backup/format/writer.js';
 import { COMMANDS } from '../../kv/command-table.js';
 import {
   admitForwardedCommand,
   type Command,
-  CommandKind,
   decodeCommand,
-  decodeOrRefuse,
+  decodeEntry,
 } from '../../kv/commands.js';
 import { KvError } from '../../kv/errors.js';
 import { restoreRefused } from '../../kv/restore.js';
@@ -18,13 +16,7 @@ import { EMPTY_BODY } from '../../kv/wire/responses.js';
 import { Condition } from '../../lib/condition.js';
 import { MAX_UNFLUSHED_BYTES } from '../../lib/limits.js';
 import { LimitedLog } from '../../lib/logger.js';
-import type {
-  Configuration,
-  LogEntry,
-  LogIndex,
-  MemberId,
-  SnapshotMarker,
-} from '../../raft/messages.js';
+import type { Configuration, LogEntry, LogIndex, SnapshotMarker } from '../../raft/messages.js';
 import type { IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../raft/ports.js';
 import type { LocalContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
@@ -43,12 +35,10 @@ const APPLY_STEP_KEYS = 5000;
 /** The applier calls these only after consensus has started. If one throws, the member stops. */
 export interface ApplierEvents {
   /**
-   * Called after each command that has changed the members or their settings. The argument is null
-   * after a snapshot was installed, or a backup restored.
+   * Called after each command that has changed the members, their settings or their timeline. The
+   * argument is null after a snapshot was installed, or a backup restored.
    */
   onMembers(command: Command | null): void;
-  /** Called after each command that may have set the id of the timeline. */
-  onTimeline(): void;
   /** Called when the command version of the cluster has changed. */
   onCommandVersion(version: number): void;
 }
@@ -63,15 +53,14 @@ export interface ApplierEvents {
  * of an entry before the next one is applied.
  */
 export class Applier implements StateMachine {
+  readonly admitProposal = admitForwardedCommand;
   readonly waiters = new AppliedWaiters();
   readonly slowApplies: SlowApplies;
   /**
    * Called after a restore has replaced the data, even if the restored data arrived in a snapshot.
    */
   readonly restoreListeners: (() => void)[] = [];
-  private readonly scheduler: TurnScheduler;
-  private readonly maxUnflushedBytes: number;
-  private readonly applyStepKeys: number;
+  readonly #stepKeys: number;
   readonly #ignoredCommands: LimitedLog;
   /** Notified after each command that was applied in steps. */
   readonly #stepsEnded = new Condition();
@@ -83,16 +72,14 @@ export class Applier implements StateMachine {
   #lastStep: Promise<unknown> = Promise.resolve();
 
   constructor(
-    context: LocalContext,
+    private readonly context: LocalContext,
     private readonly keySpace: KeySpace,
     private readonly pending: Pick<PendingProposals, 'onApplied' | 'onSnapshot'>,
     private readonly watches: WatchHub,
     private readonly events: ApplierEvents,
   ) {
     const { clock, logger, tuning } = context;
-    this.scheduler = context.scheduler;
-    this.maxUnflushedBytes = tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES;
-    this.applyStepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
+    this.#stepKeys = tuning.applyStepKeys ?? APPLY_STEP_KEYS;
     this.slowApplies = new SlowApplies(context);
     this.#ignoredCommands = new LimitedLog(logger, () => clock.now());
     this.#commandVersion = keySpace.kv.commandVersion;
@@ -129,10 +116,6 @@ export class Applier implements StateMachine {
     return this.watches.size > 0;
   }
 
-  admitProposal(payload: Buffer, origin: MemberId): Buffer {
-    return admitForwardedCommand(payload, origin);
-  }
-
   checkEntry(entry: LogEntry, before: Configuration): void {
     checkChangeEntry(entry, before, this.kv.removedMembers);
   }
@@ -140,7 +123,7 @@ export class Applier implements StateMachine {
   async apply(entries: readonly LogEntry[]): Promise<void> {
     for (let next = 0; next < entries.length;) {
       const version = this.#commandVersion;
-      next = await this.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
+      next = await this.context.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
       if (this.kv.isRestoreDue) await this.#restore(entries[next - 1] as LogEntry);
       // A new command version is flushed at once, so that after a crash an older build finds it and
       // refuses to start.
@@ -149,7 +132,7 @@ export class Applier implements StateMachine {
   }
 
   get #mustFlush(): boolean {
-    return this.kv.pendingBytes >= this.maxUnflushedBytes;
+    return this.kv.pendingBytes >= (this.context.tuning.maxUnflushedBytes ?? MAX_UNFLUSHED_BYTES);
   }
 
   /**
@@ -171,7 +154,8 @@ export class Applier implements StateMachine {
         yield;
         this.watches.continueNotifying();
       }
-      mustReturn = next === entries.length || hasPaused || this.#mustFlush || this.scheduler.isOver;
+      mustReturn =
+        next === entries.length || hasPaused || this.#mustFlush || this.context.scheduler.isOver;
     }
     this.#resumeReads();
     return next;
@@ -179,22 +163,16 @@ export class Applier implements StateMachine {
 
   /** @returns false: the command is large, and not applied completely yet */
   #beginOne(entry: LogEntry): boolean {
-    const { payload } = entry;
-    if (payload.length === 0) {
-      this.kv.applyNoop(entry.index, entry.term);
-      this.pending.onApplied(entry, null, null);
-      return true;
-    }
-    const command = decodeOrRefuse(payload);
-    if (command instanceof KvError) {
+    const command = decodeEntry(entry.payload);
+    if (command === null || command instanceof KvError) {
       // Every member ignores an invalid command. Stopping instead would make all members stop again
       // at every restart.
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
-      this.#logIgnored(entry.index, command);
+      if (command) this.#logIgnored(entry.index, command);
       return true;
     }
-    const outcome = this.kv.beginApply(entry.index, entry.term, command, this.applyStepKeys);
+    const outcome = this.kv.beginApply(entry.index, entry.term, command, this.#stepKeys);
     if (this.kv.isRestoreDue) this.#holdReads();
     else if (outcome !== null) this.#onApplied(entry, command, outcome);
     return outcome !== null;
@@ -211,7 +189,7 @@ export class Applier implements StateMachine {
     try {
       while (outcome === null) {
         yield;
-        outcome = this.kv.continueApply(this.applyStepKeys);
+        outcome = this.kv.continueApply(this.#stepKeys);
       }
     } finally {
       this.#stepsEnded.notifyAll();
@@ -224,7 +202,6 @@ export class Applier implements StateMachine {
     this.watches.onApplied();
     this.slowApplies.onApplied(entry.index, command, outcome);
     if (COMMANDS[command.kind].changesMembers) this.events.onMembers(command);
-    if (command.kind === CommandKind.setTimeline) this.events.onTimeline();
     this.#checkCommandVersion();
     if (outcome instanceof KvError && outcome.code === 'KV_NOT_CAPABLE') {
       this.#logIgnored(entry.index, outcome);
@@ -236,7 +213,11 @@ export class Applier implements StateMachine {
   }
 
   #logIgnored(index: LogIndex, { message: reason }: KvError): void {
-    this.#ignoredCommands.error(reason, { index, reason }, 'ignored a command, as all members do');
+    this.#ignoredCommands.error(
+      reason,
+      { index, reason },
+      'ignored a command that no member can apply',
+    );
   }
 
   #checkCommandVersion(): void {
@@ -257,7 +238,7 @@ export class Applier implements StateMachine {
     await this.kv.flush();
   }
 
-  async persist(): Promise<{ readonly index: LogIndex; readonly term: number }> {
+  async persist() {
     const { appliedIndex: index, appliedTerm: term } = this.kv;
     await this.flush();
     return { index, term };

@@ -1,7 +1,7 @@
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
-import type { DiskUsage } from '../space/disk-usage.js';
-import type { MaintenanceMeters } from '../status/meters.js';
+import type { DiskSpace } from '../space/disk-space.js';
+import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import type { Applier } from './applier.js';
 
 const FLUSH_POLL_MS = 100;
@@ -21,7 +21,7 @@ const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
 /** Short, because a compaction must remove revisions faster than clients can write them. */
-const COMPACTION_PAUSE_MS = 1;
+const COMPACTION_POLL_MS = 1;
 
 /**
  * Writes applied changes to the store of the state machine in the background, and removes compacted
@@ -31,11 +31,17 @@ const COMPACTION_PAUSE_MS = 1;
  * installed, or before its own last flush has ended.
  */
 export class Flusher {
+  /** How long compactions and their steps take, in ms, with the buckets of etcd's metrics. */
+  readonly durations = {
+    total: new Histogram(exponentialBounds(100, 2, 14)),
+    steps: new Histogram(exponentialBounds(1, 2, 13)),
+  };
+  #compactionBegunAt: number | null = null;
+
   constructor(
     private readonly context: MemberContext,
     private readonly applier: Pick<Applier, 'isInstalling' | 'flush' | 'kv'>,
-    private readonly usage: DiskUsage,
-    private readonly meters: MaintenanceMeters,
+    private readonly disk: DiskSpace,
   ) {}
 
   /** Runs until the member stops. */
@@ -47,10 +53,10 @@ export class Flusher {
     let hasHistoryLeft = false;
     while (!consensus.isStopped) {
       if (clock.now() - measuredAt >= MEASURE_INTERVAL_MS) {
-        await this.usage.measure();
+        await this.disk.measure();
         measuredAt = clock.now();
       }
-      await clock.sleep(hasHistoryLeft ? COMPACTION_PAUSE_MS : FLUSH_POLL_MS);
+      await clock.sleep(hasHistoryLeft ? COMPACTION_POLL_MS : FLUSH_POLL_MS);
       if (consensus.isStopped) return;
       if (this.applier.isInstalling) continue;
       hasHistoryLeft = this.#compactionStep();
@@ -89,7 +95,11 @@ export class Flusher {
     const begunAt = clock.now();
     const maxKeys = tuning.compactionStepKeys ?? COMPACTION_STEP_KEYS;
     const hasHistoryLeft = this.applier.kv.compactionStep(maxKeys);
-    this.meters.onCompactionStep(begunAt, clock.now(), !hasHistoryLeft);
-    return hasHistoryLeft;
+    this.durations.steps.observe(clock.now() - begunAt);
+    this.#compactionBegunAt ??= begunAt;
+    if (hasHistoryLeft) return true;
+    this.durations.total.observe(clock.now() - this.#compactionBegunAt);
+    this.#compactionBegunAt = null;
+    return false;
   }
 }

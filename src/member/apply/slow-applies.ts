@@ -3,7 +3,6 @@ import { KvError } from '../../kv/errors.js';
 import type { ApplyOutcome } from '../../kv/results.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
 import { LimitedLog } from '../../lib/logger.js';
-import type { Clock } from '../../raft/ports.js';
 import type { LocalContext } from '../context.js';
 import { metricNameOf } from '../requests/request-durations.js';
 
@@ -20,25 +19,21 @@ export class SlowApplies {
    * watches.
    */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
-  readonly #clock: Clock;
-  readonly #expectedMs: number;
   readonly #log: LimitedLog;
   #begunAt = 0;
 
-  constructor({ clock, logger, slowApplyMs }: LocalContext) {
-    this.#clock = clock;
-    this.#expectedMs = slowApplyMs;
-    this.#log = new LimitedLog(logger, () => clock.now());
+  constructor(private readonly context: LocalContext) {
+    this.#log = new LimitedLog(context.logger, () => context.clock.now());
   }
 
   /** Called before the first of several commands is applied. */
   begin(): void {
-    this.#begunAt = this.#clock.now();
+    this.#begunAt = this.context.clock.now();
   }
 
   /** Called after each command. It reads the clock once per command. */
   onApplied(index: number, command: Command, outcome: ApplyOutcome): void {
-    const now = this.#clock.now();
+    const now = this.context.clock.now();
     const durationMs = now - this.#begunAt;
     this.#begunAt = now;
     // As in etcd, a compacted revision does not count as a failure.
@@ -48,7 +43,7 @@ export class SlowApplies {
       hasSucceeded,
       durationMs / 1000,
     );
-    if (durationMs > this.#expectedMs) this.#report(index, durationMs, command, outcome);
+    if (durationMs > this.context.slowApplyMs) this.#report(index, durationMs, command, outcome);
   }
 
   #report(index: number, durationMs: number, command: Command, outcome: ApplyOutcome): void {
@@ -62,7 +57,7 @@ export class SlowApplies {
       command: name,
       index,
       durationMs,
-      expectedMs: this.#expectedMs,
+      expectedMs: this.context.slowApplyMs,
       requestBytes: command.request.length,
       ...result,
     };

@@ -1,19 +1,29 @@
-import { type MemberRecord, membersText } from '../../kv/members.js';
+import { decodeCommand } from '../../kv/commands.js';
+import { decodeMemberChange, type MemberRecord, membersText } from '../../kv/members.js';
+import { REMOVED_PEER_TIMEOUTS } from '../../raft/node.js';
+import type { PeerAddress } from '../../raft/ports.js';
 import type { RaftStoreOnDisk } from '../../storage/raft-store.js';
 import type { MemberContext } from '../context.js';
 
 /**
- * Keeps a copy of the member list outside the key space. A member needs the addresses and
- * incarnations of its peers even when its key space is damaged, or before it has received the
- * cluster's data.
+ * The members that this member knows of, and their addresses. It keeps a copy of the member list
+ * outside the key space, because a member needs the addresses and incarnations of its peers even
+ * when its key space is damaged, or before it has received the cluster's data.
  */
 export class KnownMembers {
+  /** The addresses that were last passed to `onPeers`. */
+  #reported: readonly PeerAddress[] | null = null;
+  /** For each removed member, the clock reading (ms) until which its address is kept. */
+  readonly #keptUntil = new Map<bigint, number>();
+
   constructor(
     private readonly context: MemberContext,
     /** Keeps the list beside the log. */
     private readonly store: Pick<RaftStoreOnDisk, 'knownMembers' | 'saveKnownMembers'>,
     /** Stops the member. */
     private readonly fail: (error: unknown) => void,
+    /** Called with all addresses when one has changed. */
+    private readonly onPeers?: (peers: readonly PeerAddress[]) => void,
   ) {}
 
   /** The applied members, including this one, or the last known members if none are applied. */
@@ -22,14 +32,63 @@ export class KnownMembers {
     return members.length > 0 ? members : this.store.knownMembers;
   }
 
-  /** Called when the members may have changed. */
-  save(): void {
+  /**
+   * The other members. This includes members whose addition is not committed yet, because their
+   * votes may be needed to commit it.
+   */
+  peerAddresses(): PeerAddress[] {
+    const { consensus, lastApplied, memberId } = this.context;
+    const peers = new Map<bigint, PeerAddress>();
+    for (const { id, peerURLs } of this.list()) peers.set(id, { id, peerURLs });
+    for (const { payload } of consensus.log.changesAfter(lastApplied())) {
+      if (payload.length === 0) continue; // the end of a joint change
+      const change = decodeMemberChange(decodeCommand(payload).request);
+      // A member keeps its old URLs until the update is committed. Otherwise it could not receive
+      // the entry.
+      if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });
+    }
+    peers.delete(memberId);
+    return [...peers.values()];
+  }
+
+  /** Called when the applied members may have changed. */
+  onChanged(): void {
     const members = this.list();
     const known = this.store.knownMembers;
     const hasSameIncarnations = members.every(
       ({ incarnation }, place) => incarnation?.id === known[place]?.incarnation?.id,
     );
-    if (hasSameIncarnations && membersText(members) === membersText(known)) return;
-    this.store.saveKnownMembers(members).catch(this.fail);
+    if (!hasSameIncarnations || membersText(members) !== membersText(known)) {
+      this.store.saveKnownMembers(members).catch(this.fail);
+    }
+    this.refreshAddresses();
+  }
+
+  /**
+   * Called when the Raft configuration may have changed. Removed members keep their addresses for
+   * some election timeouts, so that they learn of their removal.
+   */
+  refreshAddresses(): void {
+    const { clock, electionTimeoutMs } = this.context;
+    const now = clock.now();
+    const peers = this.peerAddresses();
+    for (const address of this.#reported ?? []) {
+      const until =
+        this.#keptUntil.get(address.id) ?? now + (REMOVED_PEER_TIMEOUTS + 1) * electionTimeoutMs;
+      if (until <= now || peers.some(({ id }) => id === address.id)) {
+        this.#keptUntil.delete(address.id);
+      } else {
+        this.#keptUntil.set(address.id, until);
+        peers.push(address);
+      }
+    }
+    if (this.#reported && membersText(this.#reported) === membersText(peers)) return;
+    this.#reported = peers;
+    this.onPeers?.(peers);
+  }
+
+  /** Called by runRequestTimeouts. */
+  expire(now: number): void {
+    if (Math.min(...this.#keptUntil.values()) <= now) this.refreshAddresses();
   }
 }

@@ -1,7 +1,6 @@
 import { AlarmType } from '../../kv/alarms.js';
-import { publicationOf } from '../../kv/commands.js';
+import { decodePublication } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
-import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { memberIdsOf } from '../../raft/messages.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
@@ -16,7 +15,7 @@ import { type ClusterIdentity, isSameCluster, relate, type Timeline } from './cl
 import type { KnownMembers } from './known-members.js';
 
 /** What two members tell each other about themselves when a connection opens. */
-export type Credentials = Pick<
+export type PeerCredentials = Pick<
   Introduction,
   'clusterId' | 'timeline' | 'fromId' | 'incarnation' | 'knownIncarnation' | 'hasLeader'
 >;
@@ -95,7 +94,9 @@ export class MemberIdentity implements ClusterIdentity {
   get refusal(): MemberError | null {
     const { memberId } = this.context;
     const isLate = isSuperseded(this.incarnation, this.latestIncarnation(memberId));
-    return isLate || this.store.incarnations.isRefused ? refusalOf(this.store.incarnations) : null;
+    return isLate || this.store.incarnations.isRefused
+      ? refusalError(this.store.incarnations)
+      : null;
   }
 
   /** Whether this incarnation is in the applied member list. */
@@ -139,19 +140,14 @@ export class MemberIdentity implements ClusterIdentity {
     let latest = this.knownMembers.list().find(({ id }) => id === peer)?.incarnation;
     const first = Math.max(log.firstIndex, lastApplied() + 1);
     for (let index = first; index <= log.lastIndex; index++) {
-      const published = publicationOf(log.at(index).payload);
-      if (
-        published?.id === peer &&
-        published.incarnation &&
-        !isSuperseded(published.incarnation, latest)
-      ) {
-        latest = published.incarnation;
-      }
+      const published = decodePublication(log.at(index).payload);
+      const incarnation = published?.id === peer && published.incarnation;
+      if (incarnation && !isSuperseded(incarnation, latest)) latest = incarnation;
     }
     return latest;
   }
 
-  credentialsFor(peer: bigint): Credentials {
+  credentialsFor(peer: bigint): PeerCredentials {
     const { clusterId, timeline, incarnation } = this;
     const { memberId: fromId, consensus } = this.context;
     const knownIncarnation = this.latestIncarnation(peer);
@@ -163,7 +159,7 @@ export class MemberIdentity implements ClusterIdentity {
    * Whether a connection to a peer may be used. Call this only for a member of the cluster, because
    * this member may stop if the peer knows a later incarnation of it.
    */
-  accepts(peer: Credentials): boolean {
+  accepts(peer: PeerCredentials): boolean {
     const { consensus, logger } = this.context;
     const { fromId, incarnation } = peer;
     const refuse = (message: string): boolean => {
@@ -190,7 +186,7 @@ export class MemberIdentity implements ClusterIdentity {
    * this member is up to date and knows of neither its addition nor its removal. Reports the caller
    * and returns true in that case.
    */
-  reportIfForgotten({ fromId: caller, timeline }: Credentials): boolean {
+  reportIfForgotten({ fromId: caller, timeline }: PeerCredentials): boolean {
     const { consensus, kv } = this.context;
     const hasOurData = this.timeline.id !== 0n && this.timeline.id === timeline?.id;
     const isKnown =
@@ -223,12 +219,7 @@ export class MemberIdentity implements ClusterIdentity {
     // too.
     void clock
       .sleep(heartbeatIntervalMs)
-      .then(() => this.leave(refusalOf(this.store.incarnations)));
-  }
-
-  /** Called when the cluster may know of another incarnation of this member. */
-  onMembers(): void {
-    if (this.refusal !== null) this.#stop();
+      .then(() => this.leave(refusalError(this.store.incarnations)));
   }
 
   /** Called before this incarnation is published. */
@@ -240,33 +231,30 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * The refusal is recorded in the data directory, because the directory's next incarnation could
-   * otherwise be accepted with a higher number than the one that superseded it.
+   * Called when the cluster may know of another incarnation of this member. If so, the member
+   * stops. The refusal is recorded in the data directory, because the directory's next incarnation
+   * could otherwise be accepted with a higher number than the one that superseded it.
    */
-  #stop(): void {
+  onMembers(): void {
     const { consensus, logger } = this.context;
-    if (consensus.isStopped) return;
+    const { refusal } = this;
+    if (refusal === null || consensus.isStopped) return;
     this.node.halt();
-    const { incarnations } = this.store;
-    const onRecorded = (): void => this.leave(refusalOf(incarnations));
-    this.store
-      .saveIncarnations({ ...incarnations, isRefused: true })
-      .then(onRecorded, (thrown: unknown) => {
-        logger.error(
-          { err: asError(thrown) },
-          'the data directory does not record that it was refused',
-        );
-        onRecorded();
-      });
+    void this.store
+      .saveIncarnations({ ...this.store.incarnations, isRefused: true })
+      .catch((err: unknown) => {
+        logger.error({ err }, 'failed to record in the data directory that it was refused');
+      })
+      .then(() => this.leave(refusal));
   }
 }
 
-function refusalOf({ published }: IncarnationRecord): MemberError {
+function refusalError({ published }: IncarnationRecord): MemberError {
   if (published > 0) {
     const text =
       'the cluster knows a later incarnation of this member: this data directory is a copy, ' +
-      'or was put back from an older one. Keep the copy ' +
-      'that is in use; if none is, see docs/how-to/runbooks.md, "A copy of a data directory"';
+      'or was restored from an older copy. Keep the copy that is in use. ' +
+      'If none is in use, see docs/how-to/runbooks.md, "A copy of a data directory"';
     return new MemberError('MEMBER_DATA_COPIED', text);
   }
   const text =

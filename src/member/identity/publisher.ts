@@ -1,13 +1,13 @@
 import { CommandKind, SETTINGS_VERSION } from '../../kv/commands.js';
 import { asError } from '../../lib/errors.js';
 import { SetTimeline } from '../../rpc/generated/raftkv.commands.js';
-import { Member as MemberMessage } from '../../rpc/generated/raftkv.store.js';
-import type { Propose } from '../api.js';
+import { Member } from '../../rpc/generated/raftkv.store.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { MemberIdentity } from './member-identity.js';
 
-const RETRY_PAUSE_MS = 100;
+const RETRY_MS = 100;
 
 const STOP_POLL_MS = 50;
 
@@ -28,26 +28,27 @@ export async function runPublisher(
   propose: Propose,
 ): Promise<void> {
   const { memberId, clock, random, logger, consensus, kv } = context;
-  const setTimeline = async (): Promise<Error | null> => {
-    if (consensus.isStopped || identity.timeline.id !== 0n) return null;
-    const id = BigInt(1 + random.below(2 ** 48 - 1));
-    return proposed(propose, CommandKind.setTimeline, SetTimeline.encode({ id }));
-  };
-  const publish = async (): Promise<Error | null> => {
+  const attempt = async (): Promise<Error | null> => {
+    const readError = await catchUp(context, barrier);
+    if (readError) return readError;
+    if (!consensus.isStopped && identity.timeline.id === 0n) {
+      const request = SetTimeline.encode({ id: BigInt(1 + random.below(2 ** 48 - 1)) });
+      const error = await tryPropose(propose, CommandKind.setTimeline, request);
+      if (error) return error;
+    }
     if (consensus.isStopped || identity.isPublished) return null;
     await identity.record();
-    const request = MemberMessage.encode(publication(context, identity));
-    return proposed(propose, CommandKind.publishMember, request);
+    return tryPropose(propose, CommandKind.publishMember, encodePublication(context, identity));
   };
 
   while (!consensus.isStopped && !identity.isPublished) {
     // A member that has joined must receive the log first.
     if (kv().member(memberId)) {
-      const error = (await catchUp(context, barrier)) ?? (await setTimeline()) ?? (await publish());
-      if (error === null) return;
-      logger.debug({ err: error }, 'publication failed, trying again');
+      const err = await attempt();
+      if (err === null) return;
+      logger.debug({ err }, 'failed to publish this member, trying again');
     }
-    await clock.sleep(RETRY_PAUSE_MS);
+    await clock.sleep(RETRY_MS);
   }
 }
 
@@ -61,26 +62,35 @@ export async function keepPublished(
   identity: MemberIdentity,
   propose: Propose,
 ): Promise<void> {
-  const { memberId, selfManagement, clock, consensus, kv, heartbeatIntervalMs } = context;
+  const {
+    memberId,
+    zone = '',
+    selfManagement,
+    clock,
+    consensus,
+    kv,
+    heartbeatIntervalMs,
+  } = context;
   while (!consensus.isStopped && identity.isPublished) {
-    const { zone = '', votersOption = 0 } = kv().member(memberId) ?? {};
-    const wanted = publication(context, identity);
-    if (zone === wanted.zone && votersOption === wanted.votersOption) {
-      if (selfManagement === undefined) return;
-    } else if (kv().commandVersion >= SETTINGS_VERSION) {
-      await proposed(propose, CommandKind.publishMember, MemberMessage.encode(wanted));
+    const { zone: knownZone = '', votersOption = 0 } = kv().member(memberId) ?? {};
+    const isUpToDate = knownZone === zone && votersOption === (selfManagement?.voters ?? 0);
+    // Only the options of a self-managed member can change.
+    if (isUpToDate && selfManagement === undefined) return;
+    if (!isUpToDate && kv().commandVersion >= SETTINGS_VERSION) {
+      await tryPropose(propose, CommandKind.publishMember, encodePublication(context, identity));
     }
     await clock.sleep(heartbeatIntervalMs);
   }
 }
 
-function publication(context: MemberContext, { incarnation }: MemberIdentity) {
-  const { memberId: id, name, clientURLs, commandVersion, zone = '', selfManagement } = context;
-  const votersOption = selfManagement?.voters ?? 0;
-  return { id, name, clientURLs, commandVersion, incarnation, zone, votersOption };
+function encodePublication(context: MemberContext, { incarnation }: MemberIdentity): Buffer {
+  const { memberId: id, name, clientURLs, commandVersion, zone, selfManagement } = context;
+  const votersOption = selfManagement?.voters;
+  return Member.encode({ id, name, clientURLs, commandVersion, incarnation, zone, votersOption });
 }
 
-function proposed(propose: Propose, kind: CommandKind, request: Buffer): Promise<Error | null> {
+/** Resolves to the error of the proposal, or null. */
+function tryPropose(propose: Propose, kind: CommandKind, request: Buffer): Promise<Error | null> {
   return new Promise((resolve) => propose(kind, request, {}, resolve));
 }
 

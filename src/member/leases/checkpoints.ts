@@ -1,7 +1,7 @@
 import { CommandKind } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseCheckpoints } from '../../rpc/generated/raftkv.commands.js';
-import type { Propose } from '../api.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 
 /** How often the leader looks for leases that need a checkpoint. */
@@ -123,12 +123,16 @@ export class Checkpoints {
 
   #propose(
     leases: readonly StoredLease[],
-    secondsOf: (lease: StoredLease) => number,
+    secondsToRecord: (lease: StoredLease) => number,
     onEnd: (isApplied: boolean) => void,
   ): void {
     const { logger } = this.context;
     const checkpoints = leases.map((lease) => {
-      return { id: lease.id, grantIndex: lease.grantIndex, remainingSeconds: secondsOf(lease) };
+      return {
+        id: lease.id,
+        grantIndex: lease.grantIndex,
+        remainingSeconds: secondsToRecord(lease),
+      };
     });
     const request = LeaseCheckpoints.encode({ term: this.#term, checkpoints });
     this.propose(CommandKind.leaseCheckpoint, request, {}, (error) => {

@@ -21,7 +21,7 @@ import {
   promised,
   type Propose,
   type RequestContext,
-} from '../api.js';
+} from '../calls.js';
 import type { MemberContext } from '../context.js';
 import { MemberError, stoppedError } from '../errors.js';
 import { leaving } from '../requests/proposals.js';
@@ -62,24 +62,32 @@ export class Leases {
     private readonly propose: Propose,
   ) {}
 
+  /**
+   * Creates a lease. Fails with KV_LEASE_EXISTS or KV_LEASE_TTL_TOO_LARGE.
+   *
+   * @param id 0n: the member chooses one
+   */
   async grant(ttlSeconds: number, id: LeaseId, call: RequestContext = {}): Promise<LeaseGranted> {
-    const minimum = minLeaseTtlSeconds(this.context.electionTimeoutMs);
+    const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
+    // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
+    const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
     // The state machine rejects a TTL that is too large, because it must check for alarms first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
       id: id === 0n ? this.#randomId() : id,
     };
-    const { maxLeasesPerUser = 0 } = this.context;
     const request = LeaseGrant.encode({ ...granted, maxLeasesPerUser });
     const { revision } = await this.#propose(CommandKind.leaseGrant, request, call);
     return { ...granted, revision };
   }
 
+  /** Removes the lease and its keys in one revision. Fails with KV_LEASE_NOT_FOUND. */
   revoke(id: LeaseId, call: RequestContext = {}): Promise<KvResult> {
     return this.#propose(CommandKind.leaseRevoke, LeaseRevokeRequest.encode({ ID: id }), call);
   }
 
+  /** Renews the lease at the leader. The caller needs write permission for its keys. */
   async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
     const kv = this.context.kv();
     const permissions = kv.permissionsOf(call.caller ?? null);
@@ -91,6 +99,7 @@ export class Leases {
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
   }
 
+  /** `withKeys` needs read permission for the keys of the lease. */
   async timeToLive(
     id: LeaseId,
     withKeys: boolean,
@@ -119,7 +128,10 @@ export class Leases {
     };
   }
 
-  /** Requires read permission for the keys of all leases, as in etcd. */
+  /**
+   * The leases that this member knows, in no particular order, as a LeaseLeasesResponse or as a
+   * LeaseOwnersResponse. Requires read permission for the keys of all leases, as in etcd.
+   */
   list(call: RequestContext = {}, withOwners = false): Promise<KvResult> {
     return this.queries.inSteps(call, function* (kv, budget) {
       const permissions = kv.permissionsOf(call.caller ?? null);
@@ -243,14 +255,6 @@ export class Leases {
     const high = random.below(2 ** 31) | (2 ** 28);
     return (BigInt(high) << 32n) | BigInt(random.below(2 ** 32 - 1) + 1);
   }
-}
-
-/**
- * The minimum TTL: 1.5 election timeouts, rounded up, as in etcd. This lets a lease outlive a
- * leader election.
- */
-function minLeaseTtlSeconds(electionTimeoutMs: number): number {
-  return Math.ceil((1.5 * electionTimeoutMs) / 1000);
 }
 
 /** The field `keys` of LeaseTimeToLiveResponse. */

@@ -2,7 +2,7 @@ import { CommandKind, mayEndLease } from '../../kv/commands.js';
 import { recordedSeconds, type StoredLease } from '../../kv/lease-table.js';
 import { LeaseExpire } from '../../rpc/generated/raftkv.commands.js';
 import type { LeaseTimeRequest } from '../../rpc/generated/raftkv.raft.js';
-import type { Propose } from '../api.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { ReadBarrier } from '../requests/reads.js';
 import type { Checkpoints } from './checkpoints.js';
@@ -28,7 +28,7 @@ const MAX_EXPIRING = 100;
  * cannot end a lease, because the command has no effect in a later term.
  */
 export class Lessor {
-  /** Renewals and expiries by this member as leader, for the metrics (status/meters.ts). */
+  /** Renewals and expiries by this member as leader, for the metrics. */
   readonly counts = { renewed: 0, expired: 0 };
   /** The term in which this member restarted the timers of all leases. */
   #term = 0;
@@ -146,7 +146,10 @@ export class Lessor {
     this.propose(CommandKind.leaseExpire, request, {}, (error) => {
       this.#expiring.delete(lease);
       if (error) {
-        this.context.logger.debug({ err: error }, 'lease could not be ended, trying again');
+        this.context.logger.debug(
+          { err: error },
+          'failed to revoke an expired lease, trying again',
+        );
       } else {
         this.counts.expired++;
       }

@@ -1,7 +1,7 @@
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind } from '../../kv/commands.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
-import type { Propose } from '../api.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { AutoCompaction } from '../options.js';
 
@@ -28,7 +28,7 @@ export class AutoCompactor {
   readonly #samples: RevisionSample[] = [];
   readonly #intervalMs: number;
   #checkedAt = -Infinity;
-  #isUnderWay = false;
+  #isCompacting = false;
 
   constructor(
     private readonly context: MemberContext,
@@ -47,15 +47,15 @@ export class AutoCompactor {
     this.#checkedAt = now;
     const { revision, compactRevision } = kv();
     const target = this.#target(now, revision);
-    if (target <= Math.max(compactRevision, 0) || !consensus.isLeader || this.#isUnderWay) return;
-    this.#isUnderWay = true;
+    if (target <= Math.max(compactRevision, 0) || !consensus.isLeader || this.#isCompacting) return;
+    this.#isCompacting = true;
     const request = CompactionRequest.encode({ revision: target });
     this.propose(CommandKind.compact, request, { caller: TRUSTED }, (error) => {
-      this.#isUnderWay = false;
+      this.#isCompacting = false;
       if (error) {
         logger.debug(
           { err: error, revision: target },
-          'auto compaction failed; it will be repeated',
+          'automatic compaction failed, trying again later',
         );
       } else {
         logger.info({ revision: target }, 'compacted history automatically');

@@ -2,11 +2,10 @@ import { AlarmAction, AlarmType, encodeAlarmCommand } from '../../kv/alarms.js';
 import { TRUSTED } from '../../kv/auth/permissions.js';
 import { CommandKind, DIVERGED_ALARM_VERSION } from '../../kv/commands.js';
 import type { KeySpaceHash } from '../../kv/hash.js';
-import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import type { MemberId } from '../../raft/messages.js';
 import type { HashRequest, HashResponse } from '../../rpc/generated/raftkv.raft.js';
-import type { Propose } from '../api.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import { InconsistentError } from '../errors.js';
 import { ALARM_NAMES } from '../status/own-findings.js';
@@ -24,8 +23,6 @@ const UNKNOWN_MEMBER = 0n;
  */
 const MAX_DIVERGED_ALARMS = 32;
 
-type HashKV = (revision: number) => Promise<KeySpaceHash>;
-
 /**
  * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT
  * for those that differ from a majority. Only a user can clear it. On all members: answers the
@@ -34,7 +31,7 @@ type HashKV = (revision: number) => Promise<KeySpaceHash>;
 export class CorruptionChecker {
   #comparedAt: number;
   #compactionComparedAt: number;
-  #isUnderWay = false;
+  #isComparing = false;
   /** The latest compact revision at which all members had the same hash. */
   #equalThrough = 0;
   #isAnswering = false;
@@ -43,7 +40,7 @@ export class CorruptionChecker {
 
   constructor(
     private readonly context: MemberContext,
-    private readonly hashKV: HashKV,
+    private readonly hashKV: (revision: number) => Promise<KeySpaceHash>,
     private readonly propose: Propose,
   ) {
     this.#comparedAt = this.#compactionComparedAt = context.clock.now();
@@ -82,7 +79,7 @@ export class CorruptionChecker {
    */
   step(): void {
     const { clock, consensus, comparison, kv } = this.context;
-    if (comparison === undefined || !consensus.isLeader || this.#isUnderWay) return;
+    if (comparison === undefined || !consensus.isLeader || this.#isComparing) return;
     const { revision, compactRevision } = kv();
     const { intervalMs, compactionIntervalMs } = comparison;
     const now = clock.now();
@@ -128,7 +125,7 @@ export class CorruptionChecker {
   #compare(revision: number): void {
     const { memberId, members, peerClient, logger } = this.context;
     if (peerClient === null) return;
-    this.#isUnderWay = true;
+    this.#isComparing = true;
     this.#requestHashes(revision, MAX_TRIES)
       .then(({ own, peers }) => {
         const clusterSize = members().length;
@@ -138,17 +135,14 @@ export class CorruptionChecker {
         logger.debug({ revision, peers: peers.length }, 'finished peer corruption check');
         if (peers.length === clusterSize - 1) this.#equalThrough = own.compactRevision;
       })
-      .catch((thrown: unknown) =>
-        logger.warn({ err: asError(thrown) }, 'members could not be compared, trying again later'),
+      .catch((err: unknown) =>
+        logger.warn({ err }, 'failed to compare the data of the members, trying again later'),
       )
-      .finally(() => (this.#isUnderWay = false));
+      .finally(() => (this.#isComparing = false));
   }
 
   /** The hash of this member, and of all peers that have the same revision and compact revision. */
-  async #requestHashes(
-    revision: number,
-    tries: number,
-  ): Promise<{ readonly own: KeySpaceHash; readonly peers: readonly MemberHash[] }> {
+  async #requestHashes(revision: number, tries: number) {
     const { memberId, clock, logger, requestTimeoutMs, peerClient, consensus, members } =
       this.context;
     const own = await this.hashKV(revision);

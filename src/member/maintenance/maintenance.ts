@@ -1,58 +1,76 @@
 import { type Alarm, type AlarmRequest, encodeAlarmCommand } from '../../kv/alarms.js';
 import { CommandKind } from '../../kv/commands.js';
+import type { KeySpaceHash } from '../../kv/hash.js';
 import type { KvResult } from '../../kv/results.js';
+import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import { CompactionRequest } from '../../rpc/generated/etcdserverpb.js';
-import {
-  type DiskSpaceStatus,
-  type MaintenanceApi,
-  promised,
-  type Propose,
-  type RequestContext,
-} from '../api.js';
 import type { Applier } from '../apply/applier.js';
 import type { Flusher } from '../apply/flusher.js';
+import { promised, type Propose, type RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
-import type { DiskUsage } from '../space/disk-usage.js';
+import { runHash } from '../requests/reads.js';
+import type { DiskSpace } from '../space/disk-space.js';
 import type { SpaceReclaimer } from '../space/space-reclaimer.js';
-import type { MaintenanceMeters } from '../status/meters.js';
 
-/** Handles the requests of operators: alarms, compaction and defragmentation. */
-export class Maintenance implements MaintenanceApi {
-  readonly quotaBytes: number | null;
+/** Handles the requests of operators: alarms, hashes, compaction and defragmentation. */
+export class Maintenance {
+  /** The durations in seconds, with the buckets of etcd's metrics. */
+  readonly defragmentations = new Histogram(exponentialBounds(0.1, 2, 13));
   #defragmentation: Promise<void> | null = null;
 
   constructor(
     private readonly context: MemberContext,
-    private readonly applier: Pick<Applier, 'flush'>,
+    private readonly applier: Pick<Applier, 'flush' | 'read'>,
     private readonly flusher: Flusher,
     private readonly reclaimer: SpaceReclaimer,
-    private readonly usage: DiskUsage,
-    readonly disk: DiskSpaceStatus,
-    private readonly meters: MaintenanceMeters,
+    readonly disk: Omit<DiskSpace, 'step' | 'answer'>,
     private readonly propose: Propose,
-  ) {
-    this.quotaBytes = context.quotaBytes ?? null;
-  }
+  ) {}
 
-  get memory(): MaintenanceApi['memory'] {
+  /** The memory that the keys and leases use, and its limit. */
+  get memory() {
     const { kv, maxMemoryBytes = Infinity } = this.context;
     return { usedBytes: kv().memoryBytes, maxBytes: maxMemoryBytes };
   }
 
+  /** Null if there is no limit. */
+  get quotaBytes(): number | null {
+    return this.context.quotaBytes ?? null;
+  }
+
+  /**
+   * The active alarms, as this member has applied them.
+   *
+   * @param type an AlarmType. By default, all types except `restored` and `diverged`
+   */
   alarms(type?: number): readonly Alarm[] {
     return this.context.kv().alarms.list(type);
   }
 
-  get automaticRestore(): MaintenanceApi['automaticRestore'] {
+  /** Present during the alarm RESTORED. */
+  get automaticRestore() {
     return this.context.kv().alarms.automaticRestore;
   }
 
+  /** Raises or clears an alarm. The body of the result is an AlarmResponse without its header. */
   setAlarm(request: AlarmRequest, call: RequestContext = {}): Promise<KvResult> {
     const command = encodeAlarmCommand(request, false);
     return promised((done) => this.propose(CommandKind.alarm, command, call, done));
   }
 
-  /** See `MemberApi.compact`. */
+  /**
+   * Hashes the keys and their history through `revision` (0: the current one). The result is the
+   * same on all members.
+   */
+  hashKV(revision: number): Promise<KeySpaceHash> {
+    const { scheduler } = this.context;
+    return promised((done) => this.applier.read((kv) => runHash(kv, scheduler, revision, done)));
+  }
+
+  /**
+   * Executes an encoded CompactionRequest. If it is `physical`, the promise resolves when the
+   * history is also removed from this member's store.
+   */
   async compact(request: Uint8Array, call: RequestContext = {}): Promise<KvResult> {
     const { physical, revision } = CompactionRequest.decode(request);
     const result = await promised<KvResult>((done) =>
@@ -62,6 +80,10 @@ export class Maintenance implements MaintenanceApi {
     return result;
   }
 
+  /**
+   * Rejects with KV_NO_SPACE if the disk has too little free space for it. A call during a
+   * defragmentation waits for that defragmentation.
+   */
   defragment(): Promise<void> {
     return (this.#defragmentation ??= this.#defragment().finally(
       () => (this.#defragmentation = null),
@@ -73,7 +95,7 @@ export class Maintenance implements MaintenanceApi {
     const startedAt = clock.now();
     await this.applier.flush();
     await this.reclaimer.defragment();
-    this.meters.defragmentations.observe((clock.now() - startedAt) / 1000);
-    await this.usage.measure();
+    this.defragmentations.observe((clock.now() - startedAt) / 1000);
+    await this.disk.measure();
   }
 }

@@ -5,7 +5,7 @@ import type { MemberContext } from '../context.js';
 export const MAINTENANCE_POLL_MS = 500;
 
 /**
- * Repeats `step` until the member stops, with a pause of MAINTENANCE_POLL_MS before each. Skips it
+ * Repeats `step` until the member stops, and waits MAINTENANCE_POLL_MS before each run. Skips it
  * while the key space waits for a snapshot.
  */
 export async function runMaintenance(

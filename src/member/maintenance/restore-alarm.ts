@@ -1,7 +1,8 @@
 import { AlarmAction, AlarmType } from '../../kv/alarms.js';
 import type { Clock } from '../../lib/clock.js';
 import type { Logger } from '../../lib/logger.js';
-import { type MaintenanceApi, TRUSTED } from '../api.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
+import type { Maintenance } from './maintenance.js';
 
 /** How long the cluster reports an automatic restore that no operator acknowledges. */
 const RESTORE_ALARM_MS = 86_400_000;
@@ -16,7 +17,7 @@ interface Ports {
 
 /** Disarms the alarm RESTORED when it has lasted a day. Never rejects. */
 export async function expireRestoreAlarm(
-  maintenance: MaintenanceApi,
+  maintenance: Maintenance,
   { clock, wallClock, logger }: Ports,
   signal: AbortSignal,
 ): Promise<void> {
@@ -24,7 +25,7 @@ export async function expireRestoreAlarm(
   while (maintenance.automaticRestore && !signal.aborted) {
     if (wallClock() >= maintenance.automaticRestore.timeMs + RESTORE_ALARM_MS) {
       await maintenance.setAlarm(request, { caller: TRUSTED }).catch((err: unknown) => {
-        logger.debug({ err }, 'alarm RESTORED could not be disarmed, trying again');
+        logger.debug({ err }, 'failed to disarm the alarm RESTORED, trying again');
       });
     }
     await clock.sleep(POLL_MS, signal);

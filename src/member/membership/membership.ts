@@ -1,12 +1,11 @@
 import { type Command } from '../../kv/commands.js';
-import { memberChangeMessage, type MemberRecord } from '../../kv/members.js';
+import { type MemberChange, memberChangeMessage, type MemberRecord } from '../../kv/members.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { MAX_WAITING_REQUESTS } from '../../lib/limits.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { AdmitArgs } from '../../rpc/generated/raftkv.join.js';
 import type { MemberChangeRequest, MemberChangeResponse } from '../../rpc/generated/raftkv.raft.js';
-import { type MemberChange, type MembershipApi, promised, type RequestContext } from '../api.js';
+import { promised, type RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import { MemberError, OVERLOADED } from '../errors.js';
 import { type PendingProposals, writeRefusal } from '../requests/proposals.js';
@@ -34,7 +33,7 @@ export const REMOVED_TEXT = 'the member has been permanently removed from the cl
  * same boot id and sequence number, by which the leader recognizes it. The leader's answer alone is
  * never a success: `change` resolves only after this member has applied the change.
  */
-export class Membership implements MembershipApi {
+export class Membership {
   #isLeaving = false;
 
   constructor(
@@ -47,26 +46,24 @@ export class Membership implements MembershipApi {
     private readonly leave: (reason: MemberError) => void,
   ) {}
 
-  get isLearner(): boolean {
-    const { memberId, kv } = this.context;
-    return kv().member(memberId)?.isLearner === true;
-  }
-
+  /** False for a manually added learner, which refuses most requests, as in etcd. */
   get servesClients(): boolean {
     const { memberId, kv } = this.context;
     const own = kv().member(memberId);
     return !own?.isLearner || own.management !== undefined;
   }
 
+  /** Whether a current or a removed member has this id. */
   isTaken(id: bigint): boolean {
     const kv = this.context.kv();
     return kv.removedMembers.has(id) || kv.member(id) !== undefined;
   }
 
-  isRemoved(id: bigint): boolean {
-    return this.context.kv().removedMembers.has(id);
-  }
-
+  /**
+   * Changes the members of the cluster, and resolves to the new list. The leader checks first
+   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
+   * does.
+   */
   async change(
     change: MemberChange,
     { remainingMs = Infinity }: RequestContext = {},
@@ -85,10 +82,21 @@ export class Membership implements MembershipApi {
     return this.context.kv().members();
   }
 
-  async admit({ id, peerURLs }: AdmitArgs): Promise<readonly MemberRecord[]> {
+  /**
+   * Adds a replica as a learner that the autopilot manages, and resolves to the new list. Works
+   * even while a voter is down, or if another member has the same URLs. The call can be repeated.
+   * Rejects with MEMBER_NOT_FOUND if the id was removed, and otherwise as `change` does.
+   */
+  async admit({
+    id,
+    peerURLs,
+  }: Pick<MemberRecord, 'id' | 'peerURLs'>): Promise<readonly MemberRecord[]> {
     const { kv } = this.context;
     if (kv().members().length === 0) {
-      throw new MemberError('MEMBER_REPAIRING', 'it has not received the data of the cluster yet');
+      throw new MemberError(
+        'MEMBER_DATA_UNAVAILABLE',
+        'this member has not received the data of the cluster yet',
+      );
     }
     // Until its first start, the replica has no data that would be worth waiting for.
     const management = { isTemporary: true, isStopping: false };
@@ -114,18 +122,13 @@ export class Membership implements MembershipApi {
 
   /**
    * Called after each applied membership change. The argument is null after a snapshot was
-   * installed.
+   * installed. If this member was removed, it stops after one election timeout.
    */
   onApplied(command: Command | null): void {
     if (command) this.queue.onApplied(command);
-    if (this.isRemoved(this.context.memberId)) this.onRemoved();
-  }
-
-  /** This member was removed. Stops it after one election timeout. */
-  onRemoved(): void {
-    if (this.#isLeaving) return;
+    const { memberId, kv, consensus, clock, electionTimeoutMs } = this.context;
+    if (this.#isLeaving || !kv().removedMembers.has(memberId)) return;
     this.#isLeaving = true;
-    const { consensus, clock, electionTimeoutMs } = this.context;
     // The delay lets this member's clients get their responses, and its last messages reach the
     // peers.
     this.node.spawn(async () => {
@@ -137,6 +140,9 @@ export class Membership implements MembershipApi {
   }
 
   /**
+   * Transfers leadership to `target`, or to the most up-to-date peer. Resolves when this member is
+   * no longer the leader.
+   *
    * Rejects with MEMBER_NOT_LEADER, MEMBER_BAD_TRANSFEREE, or MEMBER_TIMEOUT if `target` does not
    * become leader in time.
    */
@@ -146,7 +152,7 @@ export class Membership implements MembershipApi {
       throw new MemberError('MEMBER_NOT_LEADER', 'this member is not the leader');
     }
     if (target !== undefined && !consensus.configuration.voters.includes(target)) {
-      throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${formatId(target)} cannot lead`);
+      throw new MemberError('MEMBER_BAD_TRANSFEREE', `member ${formatId(target)} is not a voter`);
     }
     try {
       await this.node.transferLeadership(target);
@@ -221,5 +227,23 @@ export class Membership implements MembershipApi {
       // is lost.
       pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
+  }
+}
+
+/**
+ * If this member leads, transfers leadership to the best eligible voter. The next leader then takes
+ * over within a round trip instead of an election timeout. Never rejects.
+ */
+export async function transferToBest(
+  { consensus, logger }: MemberContext,
+  node: Pick<RaftNode, 'transferLeadership'>,
+  isEligible: (voter: bigint) => boolean,
+): Promise<void> {
+  if (consensus.isStopped || !consensus.isLeader) return;
+  const successor = consensus.bestSuccessor(isEligible);
+  try {
+    if (successor !== null) await node.transferLeadership(successor);
+  } catch (err) {
+    logger.warn({ err }, 'failed to transfer the leadership');
   }
 }

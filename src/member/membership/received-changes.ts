@@ -4,13 +4,13 @@ import {
   changeText,
   decodeMemberChange,
   type MemberChange,
-  memberChangeOf,
-  problemOf,
+  parseMemberChange,
+  findChangeProblem,
 } from '../../kv/members.js';
 import { type Configuration, type LogEntry, withoutOutgoing } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
-import { type ChangeRequest, configurationAfter, membersOf } from './reconfiguration.js';
+import { type ChangeRequest, configurationAfter, toMemberRecords } from './reconfiguration.js';
 
 /*
  * Checks the membership changes that peers send. Other commands are ignored if they cannot be
@@ -33,7 +33,7 @@ export function readChangeRequest({
     );
   }
   if (!change) throw new MalformedMessageError('forwarded change: the request contains no change');
-  const read = readChange('forwarded change', () => memberChangeOf(change));
+  const read = readChange('forwarded change', () => parseMemberChange(change));
   if (read.kind === 'moveVotes') {
     throw new MalformedMessageError('forwarded change: only the leader itself chooses the voters');
   }
@@ -60,15 +60,15 @@ export function checkChangeEntry(
   }
   if (isMemberChange(payload) !== (configuration !== null)) {
     throw new MalformedMessageError(
-      `entry ${index} has only one of membership change and configuration`,
+      `entry ${index} must have both a membership change and a configuration, or neither`,
     );
   }
   if (configuration === null) return;
   const change = readChange(`entry ${index}`, () =>
     decodeMemberChange(decodeCommand(payload).request),
   );
-  const members = membersOf(before);
-  const isPossible = problemOf(change, { members, removed }, Infinity) === null;
+  const members = toMemberRecords(before);
+  const isPossible = findChangeProblem(change, { members, removed }, Infinity) === null;
   if (isPossible && isSame(configurationAfter(members, change), configuration)) return;
   throw new MalformedMessageError(
     `entry ${index}: the change "${changeText(change)}" does not lead to its configuration`,
@@ -84,7 +84,7 @@ function readChange(source: string, decode: () => MemberChange): MemberChange {
     throw refusal ? new MalformedMessageError(`${source}: ${refusal.message}`) : error;
   }
   if (change.kind === 'add' && change.id === 0n) {
-    throw new MalformedMessageError(`${source}: no member has id 0`);
+    throw new MalformedMessageError(`${source}: the id of a member must not be 0`);
   }
   return change;
 }

@@ -1,12 +1,12 @@
 import { type Command, CommandKind, encodeCommand } from '../../kv/commands.js';
 import {
   changedMembers,
-  type ChangeProblem,
+  isVoter,
   encodeMemberChange,
   type MemberChange,
   type MemberList,
   type MemberRecord,
-  problemOf,
+  findChangeProblem,
 } from '../../kv/members.js';
 import { majorityOf } from '../../lib/voters.js';
 import type { Configuration } from '../../raft/messages.js';
@@ -75,7 +75,7 @@ export class ReconfigurationQueue {
   constructor(
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'appendEmptyEntry' | 'changeConfiguration'>,
-    private readonly applier: { readonly isInstalling: boolean; readonly lastApplied: number },
+    private readonly applier: { readonly isInstalling: boolean },
     /** See `Autopilot.isMovingVotes`. */
     private readonly isMovingVotes: () => boolean,
   ) {}
@@ -88,7 +88,7 @@ export class ReconfigurationQueue {
     if (!isLeader) return Promise.resolve(null);
     if (this.#term !== term) this.#outcomes.clear();
     this.#term = term;
-    const name = nameOf(request);
+    const name = changeKey(request);
     const known = this.#outcomes.get(name);
     if (known) return known;
     if (this.#waiting.size >= MAX_WAITING_CHANGES) {
@@ -116,14 +116,14 @@ export class ReconfigurationQueue {
     const payload = encodeCommand(CommandKind.changeMember, bootId, sequence, request);
     const entry = this.node.changeConfiguration(next, payload);
     if (typeof entry === 'string') {
-      throw new Error(`a change that was found possible was refused: ${entry}`);
+      throw new Error(`consensus refused a membership change that had passed all checks: ${entry}`);
     }
     return { index: entry.index, term: entry.term };
   }
 
   /** Called after each change that was applied here, whichever member asked for it. */
   onApplied(command: Command): void {
-    this.#applied.add(nameOf(command));
+    this.#applied.add(changeKey(command));
     forgetOldest(this.#applied);
   }
 
@@ -143,11 +143,11 @@ export class ReconfigurationQueue {
 
   /** Consensus accepts a change, and the state machine has applied the one before. */
   get canAppend(): boolean {
-    const { consensus } = this.context;
+    const { consensus, lastApplied } = this.context;
     return (
       consensus.canChangeConfiguration &&
       !this.applier.isInstalling &&
-      consensus.log.configurationIndex <= this.applier.lastApplied
+      consensus.log.configurationIndex <= lastApplied()
     );
   }
 
@@ -162,7 +162,7 @@ export class ReconfigurationQueue {
     const { change, isRepeated } = request;
     const membership = { members: kv.members(), removed: kv.removedMembers };
     if (
-      this.#applied.has(nameOf(request)) ||
+      this.#applied.has(changeKey(request)) ||
       (isRepeated && isAlreadyApplied(change, membership))
     ) {
       return { case: 'done', value: true };
@@ -174,11 +174,11 @@ export class ReconfigurationQueue {
     if (this.#check(change, lastIndex, emptyIndex ?? Infinity)) return null;
     const isSelfManaged = change.kind === 'add' && change.management !== undefined;
     const maxLearners = isSelfManaged ? MAX_MANAGED_LEARNERS : this.context.maxLearners;
-    const problem = problemOf(change, membership, maxLearners);
-    if (problem) return { case: 'refusal', value: REFUSALS_BY_PROBLEM[problem] };
-    const next = configurationAfter(membership.members, change);
+    const problem = findChangeProblem(change, membership, maxLearners);
+    if (problem) return { case: 'refusal', value: problem };
     // Without a voter nothing could be committed.
-    if (next.voters.length === 0) return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
+    if (!changedMembers(membership.members, change).some(isVoter))
+      return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
     return { case: 'appended', value: this.append(request) };
   }
 
@@ -220,27 +220,46 @@ export function checkReconfiguration(
   view: ClusterView,
   isStrict: boolean,
 ): RefusalCode | null {
+  const { members } = view;
+  const target =
+    change.kind === 'moveVotes' ? undefined : members.find(({ id }) => id === change.id);
   if (change.kind === 'promote') {
     // The leader still sends the log to a member that was just removed, but that one cannot be
     // promoted.
-    const learner = view.members.find(({ id }) => id === change.id);
-    if (!learner) return 'MEMBER_NOT_FOUND';
+    if (!target) return 'MEMBER_NOT_FOUND';
+    const matchIndex = view.matchIndexOf(change.id) ?? Infinity;
+    const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
     // A learner stops as soon as it has announced its stop.
-    if (learner.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
-    if (!isInSync(change.id, view)) return 'MEMBER_LEARNER_NOT_READY';
+    if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;
-  const voters = view.members.filter(({ isLearner }) => !isLearner);
+
+  const voters = members.filter(isVoter);
+  // With one more voter, the present voters must form a majority by themselves, so that writes need
+  // not wait for the new one. A single voter is exempt, because it cannot.
+  const largerMajority = majorityOf(voters.length + 1);
+  const needed = Math.min(largerMajority, voters.length);
   switch (change.kind) {
     case 'add':
       // A self-managed cluster needs new learners most when a voter is down.
       if (change.management && change.isLearner) return null;
-      return checkAddition(change.isLearner, voters, view);
-    case 'promote':
-      return checkPromotion(change.id, voters, view);
+      // A learner needs the healthy voters too, because it will be promoted.
+      return checkVoters(voters, view, { started: change.isLearner ? 0 : needed, healthy: needed });
+    case 'promote': {
+      // The learner has started, or it would not be in sync.
+      const started = largerMajority - 1;
+      // A later check refuses to promote a member that is not a learner.
+      if (!target?.isLearner) return checkVoters(voters, view, { started, healthy: 0 });
+      const refusal = checkVoters(voters, view, { started, healthy: needed });
+      return refusal ?? (view.isHealthy(change.id) ? null : 'MEMBER_UNHEALTHY');
+    }
     case 'demote':
-    case 'remove':
-      return checkRemoval(change.id, voters, view);
+    case 'remove': {
+      if (target?.isLearner) return null;
+      const remaining = voters.filter((voter) => voter !== target);
+      const majority = majorityOf(remaining.length);
+      return checkVoters(remaining, view, { started: majority, healthy: majority });
+    }
     case 'moveVotes':
     case 'update':
     case 'announce':
@@ -248,84 +267,27 @@ export function checkReconfiguration(
   }
 }
 
-function checkAddition(
-  isLearner: boolean,
+/** Refuses a change unless enough of `voters` have started, and enough are healthy. */
+function checkVoters(
   voters: readonly MemberRecord[],
   view: ClusterView,
+  needed: { readonly started: number; readonly healthy: number },
 ): RefusalCode | null {
-  const started = countStarted(voters, view);
-  // A single voter may add a second one, although commits then wait for it.
-  const isSecond = started === 1 && voters.length === 1;
-  if (!isLearner && !isSecond && started < majorityOf(voters.length + 1)) {
-    return 'MEMBER_NOT_ENOUGH_STARTED';
-  }
-  // Counts the new member as a voter that is down. A learner too, because it will be promoted.
-  const needed = Math.min(majorityOf(voters.length + 1), voters.length);
-  return countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
+  // A member publishes its name when it starts for the first time. A member that answers has
+  // started, even if it has not published yet.
+  const started = voters.filter(({ id, name }) => name !== '' || view.isHealthy(id));
+  if (started.length < needed.started) return 'MEMBER_NOT_ENOUGH_STARTED';
+  const healthy = voters.filter(({ id }) => view.isHealthy(id));
+  return healthy.length < needed.healthy ? 'MEMBER_UNHEALTHY' : null;
 }
-
-function checkPromotion(
-  id: bigint,
-  voters: readonly MemberRecord[],
-  view: ClusterView,
-): RefusalCode | null {
-  const majority = majorityOf(voters.length + 1);
-  // The learner has started, or it would not be in sync.
-  if (countStarted(voters, view) + 1 < majority) return 'MEMBER_NOT_ENOUGH_STARTED';
-  // The id is not a learner. A later check refuses the change for that reason.
-  if (!view.members.some((member) => member.id === id && member.isLearner)) return null;
-  // The learner may lack a tenth of the log. The other voters must form a majority without it, so
-  // that writes need not wait for it. A single voter is exempt, because it cannot.
-  const needed = Math.min(majority, voters.length);
-  return view.isHealthy(id) && countHealthy(voters, view) >= needed ? null : 'MEMBER_UNHEALTHY';
-}
-
-function checkRemoval(
-  id: bigint,
-  voters: readonly MemberRecord[],
-  view: ClusterView,
-): RefusalCode | null {
-  if (view.members.some((member) => member.id === id && member.isLearner)) return null;
-  const remaining = voters.filter((voter) => voter.id !== id);
-  const majority = majorityOf(remaining.length);
-  if (countStarted(remaining, view) < majority) return 'MEMBER_NOT_ENOUGH_STARTED';
-  return countHealthy(remaining, view) >= majority ? null : 'MEMBER_UNHEALTHY';
-}
-
-function isInSync(id: bigint, view: ClusterView): boolean {
-  const match = view.matchIndexOf(id);
-  return match === null || match >= IN_SYNC_PART * view.lastIndex;
-}
-
-/**
- * A member publishes its name when it starts for the first time. A member that answers has started,
- * even if it has not published yet.
- */
-function countStarted(members: readonly MemberRecord[], view: ClusterView): number {
-  return members.filter(({ id, name }) => name !== '' || view.isHealthy(id)).length;
-}
-
-function countHealthy(members: readonly MemberRecord[], view: ClusterView): number {
-  return members.filter(({ id }) => view.isHealthy(id)).length;
-}
-
-const REFUSALS_BY_PROBLEM: Readonly<Record<ChangeProblem, RefusalCode>> = {
-  idExists: 'MEMBER_ID_EXISTS',
-  idRemoved: 'MEMBER_NOT_FOUND',
-  urlExists: 'MEMBER_URL_EXISTS',
-  notFound: 'MEMBER_NOT_FOUND',
-  notLearner: 'MEMBER_NOT_LEARNER',
-  tooManyLearners: 'MEMBER_TOO_MANY_LEARNERS',
-};
 
 /** Voters and learners among `members`. */
-function configurationOf(members: readonly MemberRecord[]): Configuration {
-  const idsOf = (isLearner: boolean) =>
-    members
-      .filter((member) => member.isLearner === isLearner)
-      .map(({ id }) => id)
-      .sort((a, b) => (a < b ? -1 : 1));
-  return { voters: idsOf(false), learners: idsOf(true) };
+function toConfiguration(members: readonly MemberRecord[]): Configuration {
+  const sorted = members.toSorted((a, b) => (a.id < b.id ? -1 : 1));
+  return {
+    voters: sorted.filter(isVoter).map(({ id }) => id),
+    learners: sorted.filter(({ isLearner }) => isLearner).map(({ id }) => id),
+  };
 }
 
 /** The configuration of the entry that makes `change`. `moveVotes` is a joint change. */
@@ -333,13 +295,13 @@ export function configurationAfter(
   members: readonly MemberRecord[],
   change: MemberChange,
 ): Configuration {
-  const next = configurationOf(changedMembers(members, change));
+  const next = toConfiguration(changedMembers(members, change));
   if (change.kind !== 'moveVotes') return next;
-  return { ...next, outgoingVoters: configurationOf(members).voters };
+  return { ...next, outgoingVoters: toConfiguration(members).voters };
 }
 
-/** The inverse of `configurationOf`, without names and URLs. */
-export function membersOf({ voters, learners }: Configuration): MemberRecord[] {
+/** The inverse of `toConfiguration`, without names and URLs. */
+export function toMemberRecords({ voters, learners }: Configuration): MemberRecord[] {
   return [...voters, ...learners].map((id) => ({
     id,
     name: '',
@@ -361,7 +323,7 @@ function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList
   return known.peerURLs.join() === change.peerURLs.join();
 }
 
-function nameOf({ bootId, sequence }: ChangeRequest | Command): string {
+function changeKey({ bootId, sequence }: ChangeRequest | Command): string {
   return `${bootId}/${sequence}`;
 }
 

@@ -4,7 +4,7 @@ import type { ApplyOutcome, KvResult } from '../../kv/results.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import type { ProposalOutcome } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
-import type { Done } from '../api.js';
+import type { Done } from '../calls.js';
 import { MemberError, stoppedError } from '../errors.js';
 
 /** The result of commands that return nothing. */
@@ -179,7 +179,7 @@ export function writeRefusal(
 ): MemberError | null {
   if (consensus.isStopped) return stoppedError();
   if (consensus.needsSnapshot) {
-    return new MemberError('MEMBER_REPAIRING', 'the data of this member are being replaced');
+    return new MemberError('MEMBER_DATA_UNAVAILABLE', 'the data of this member are being replaced');
   }
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {
     return new MemberError(

@@ -11,7 +11,7 @@ import { asError } from '../../lib/errors.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { RangeRequest, TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { type CallBudget, MEMBER_BUDGET } from '../../rpc/handlers.js';
-import { type Done, promised, type RequestContext } from '../api.js';
+import { type Done, promised, type RequestContext } from '../calls.js';
 import type { AppliedWaiters } from '../apply/applied-waiters.js';
 import type { Applier } from '../apply/applier.js';
 import type { MemberContext } from '../context.js';

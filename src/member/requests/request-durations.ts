@@ -3,7 +3,7 @@ import { AuthOperation, CommandKind } from '../../kv/commands.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Clock } from '../../lib/clock.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
-import type { Done } from '../api.js';
+import type { Done } from '../calls.js';
 import { MemberError } from '../errors.js';
 
 const AUTH_NAMES: ReadonlyMap<number, string> = new Map(

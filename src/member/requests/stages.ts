@@ -1,6 +1,6 @@
 import type { RaftStatus } from '../../raft/status.js';
 import type { RequestProgress } from '../../rpc/handlers.js';
-import type { RequestStages } from '../api.js';
+import type { RequestStages } from '../calls.js';
 
 /**
  * The stages of a request. If the request failed, the remaining time is attributed to the stage

@@ -1,12 +1,12 @@
-import { asError } from '../../lib/errors.js';
 import { STOP_PART } from '../../lib/limits.js';
 import type { MemberId } from '../../raft/messages.js';
 import { hasQuorum, type RaftNode } from '../../raft/node.js';
 import type { DiskSpaceResponse } from '../../rpc/generated/raftkv.raft.js';
-import type { DiskSpaceStatus } from '../api.js';
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
-import type { DiskUsage } from './disk-usage.js';
+import type { KeySpace } from '../member-disk.js';
+import { transferToBest } from '../membership/membership.js';
+import type { SpaceReclaimer } from './space-reclaimer.js';
 
 /**
  * The disk has enough space again when this many times the reserve is free. This margin is larger
@@ -20,7 +20,7 @@ const RECOVERED = 1.5;
 const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
- * Checks the free space on the disk of this member. Below the reserve the member logs a warning,
+ * Measures the disk of this member. If free space is below the reserve, the member logs a warning,
  * and asks the other voters whether they have enough space. If they are a majority without this
  * member, it stops before a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm
  * rejects writes.
@@ -29,8 +29,14 @@ const TIMEOUTS_UNTIL_DOWN = 10;
  * answered in the same step that it has space. A voter that does not answer never counts as having
  * space.
  */
-export class DiskSpace implements DiskSpaceStatus {
+export class DiskSpace {
+  /** The last measurement, or Infinity before the first one. */
+  freeBytes = Infinity;
+  /** Free space is below the reserve, or fell below it and has not recovered yet. */
   isLow = false;
+  #fileBytes = 0;
+  /** The size of the records that were in the files when they were measured. */
+  #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
    * The clock reading (ms) since which too few voters have responded. Null if enough respond, or if
@@ -41,27 +47,41 @@ export class DiskSpace implements DiskSpaceStatus {
   constructor(
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'transferLeadership'>,
-    private readonly usage: DiskUsage,
+    private readonly keySpace: Pick<KeySpace, 'sizeBytes'>,
+    private readonly reclaimer: SpaceReclaimer,
     /** See NoSpaceAlarm.update. */
     private readonly updateAlarm: () => Promise<void>,
     /** Stops the member permanently. */
     private readonly leave: (reason: MemberError) => void,
   ) {}
 
-  get freeBytes(): number {
-    return this.usage.freeBytes;
+  /**
+   * The size of the key space's files plus the records added since the last measurement. That
+   * measurement can be seconds old, which is enough time for a new member to receive all data.
+   */
+  get dbSizeBytes(): number {
+    return this.#fileBytes + Math.max(0, this.context.kv().bytes - this.#measuredRecordBytes);
   }
 
+  /** Whether this member is needed for a majority of voters that have enough disk space. */
   get isNeeded(): boolean {
     const { isVoter, otherVoters } = this.context.consensus;
     return isVoter && (this.#lacksMajority || otherVoters.length === 0);
+  }
+
+  /** Updates `dbSizeBytes` and `freeBytes`. */
+  async measure(): Promise<void> {
+    const { bytes, pendingBytes } = this.context.kv();
+    this.#fileBytes = await this.keySpace.sizeBytes();
+    this.#measuredRecordBytes = Math.max(0, bytes - pendingBytes);
+    this.freeBytes = await this.reclaimer.freeBytes();
   }
 
   /** Measures the free space and reacts. Called periodically. */
   async step(): Promise<void> {
     const { clock, consensus, electionTimeoutMs, reserveBytes } = this.context;
     if (reserveBytes === 0) return;
-    await this.#measure();
+    await this.#checkFreeSpace();
     if (!this.isLow) {
       this.#lacksMajority = false;
       this.#silentSince = null;
@@ -87,25 +107,23 @@ export class DiskSpace implements DiskSpaceStatus {
     // Update the alarm first. Otherwise this member's alarm would block all puts until the leader
     // counts the member as down.
     await this.updateAlarm();
-    if (this.context.consensus.isStopped) return;
-    if (consensus.isLeader) await this.#transferLeadership(withSpace);
+    if (consensus.isStopped) return;
+    await transferToBest(this.context, this.node, (peer) => withSpace.includes(peer));
     const free = Math.floor(this.freeBytes / 1024 / 1024);
-    const text =
-      `only ${free} MiB of disk space are free; free more space and restart the member, ` +
-      'it then catches up';
+    const text = `only ${free} MiB of disk space are free; free more space and restart the member`;
     this.leave(new MemberError('MEMBER_DISK_FULL', text));
   }
 
   /** Responds to a peer whose disk is almost full. */
   async answer(): Promise<DiskSpaceResponse> {
-    await this.#measure();
+    await this.#checkFreeSpace();
     return { hasSpace: !this.isLow };
   }
 
-  async #measure(): Promise<void> {
+  async #checkFreeSpace(): Promise<void> {
     const { logger, reserveBytes } = this.context;
-    await this.usage.measureFreeSpace();
-    const { freeBytes } = this.usage;
+    const freeBytes = await this.reclaimer.freeBytes();
+    this.freeBytes = freeBytes;
     const wasLow = this.isLow;
     this.isLow = freeBytes < (wasLow ? RECOVERED * reserveBytes : reserveBytes);
     const fields = { freeBytes, reserveBytes };
@@ -123,15 +141,5 @@ export class DiskSpace implements DiskSpaceStatus {
       electionTimeoutMs,
     );
     return reply?.response?.case === 'diskSpace' ? reply.response.value.hasSpace : null;
-  }
-
-  async #transferLeadership(withSpace: readonly MemberId[]): Promise<void> {
-    const { consensus, logger } = this.context;
-    const target = consensus.bestSuccessor((peer) => withSpace.includes(peer));
-    try {
-      if (target !== null) await this.node.transferLeadership(target);
-    } catch (thrown) {
-      logger.warn({ err: asError(thrown) }, 'leadership was not transferred');
-    }
   }
 }

@@ -7,9 +7,9 @@ import { hasPut } from '../../kv/txn.js';
 import { formatId } from '../../lib/ids.js';
 import { TxnRequest } from '../../rpc/generated/etcdserverpb.js';
 import { RestoreRequest, RestoreRequest_Step as Step } from '../../rpc/generated/raftkv.status.js';
-import type { DiskSpaceStatus, Propose } from '../api.js';
+import type { Propose } from '../calls.js';
 import type { MemberContext } from '../context.js';
-import type { DiskUsage } from './disk-usage.js';
+import type { DiskSpace } from './disk-space.js';
 
 /** Additional bytes that a write needs on disk, as in etcd. */
 const CHANGE_OVERHEAD_BYTES = 256;
@@ -46,8 +46,7 @@ export class NoSpaceAlarm {
 
   constructor(
     private readonly context: MemberContext,
-    private readonly diskSpace: DiskSpaceStatus,
-    private readonly usage: DiskUsage,
+    private readonly diskSpace: DiskSpace,
     private readonly propose: Propose,
   ) {}
 
@@ -150,7 +149,7 @@ export class NoSpaceAlarm {
     if (this.#waiting !== null) return;
     const waiting: (() => void)[] = (this.#waiting = []);
     const { logger, kv, quotaBytes, maxMemoryBytes, electionTimeoutMs } = this.context;
-    const { dbSizeBytes, freeBytes } = this.usage;
+    const { dbSizeBytes, freeBytes } = this.diskSpace;
     const { bytes: inUseBytes, memoryBytes } = kv();
     const sizes = { dbSizeBytes, inUseBytes, quotaBytes, memoryBytes, maxMemoryBytes, freeBytes };
     const fields = { alarmOf: formatId(memberId), ...why, ...sizes };
@@ -159,7 +158,7 @@ export class NoSpaceAlarm {
     this.propose(CommandKind.alarm, command, call, (error) => {
       this.#waiting = null;
       if (error) {
-        logger.debug({ err: error }, 'alarm NOSPACE could not be changed, trying again');
+        logger.debug({ err: error }, 'failed to change the alarm NOSPACE, trying again');
       } else if (action === AlarmAction.activate) {
         logger.warn(fields, 'raised alarm NOSPACE, writes are refused');
       } else {

@@ -48,8 +48,8 @@ export class OpenView {
       return;
     }
     const reason = isDiskLow ? 'the disk is almost full' : 'it was read too slowly';
-    this.expiry =
-      `${reason}, and it kept ${Math.floor(keptBytes / MIB)} MiB of compacted ` + 'history on disk';
+    const keptMib = Math.floor(keptBytes / MIB);
+    this.expiry = `${reason}, and it kept ${keptMib} MiB of compacted history on disk`;
     await this.close();
   }
 }

@@ -90,22 +90,19 @@ export class SpaceReclaimer {
     if (!(await this.#rewrite(-Infinity, true))) throw noSpace();
   }
 
+  /** Runs one pass at a time. Resolves to false if the pass ended for lack of free space. */
   #rewrite(minGarbagePart: number, withOtherTables: boolean): Promise<boolean> {
-    return this.#inTurn(
-      async (store) =>
-        (await this.#rewriteParts(store, minGarbagePart)) &&
-        (!withOtherTables || this.#runStep(store, () => store.compactOtherTables())),
-    );
-  }
-
-  /** One pass at a time. A pass resolves to false if it ended for lack of free space. */
-  #inTurn(pass: (store: KvStoreOnDisk) => Promise<boolean>): Promise<boolean> {
+    const pass = (store: KvStoreOnDisk) => this.#pass(store, minGarbagePart, withOtherTables);
     const result = this.#lastPass.then(async () => (await this.keySpace.withStore(pass)) ?? true);
     this.#lastPass = result.catch(() => undefined); // the caller of the pass receives the error
     return result;
   }
 
-  async #rewriteParts(store: KvStoreOnDisk, minGarbagePart: number): Promise<boolean> {
+  async #pass(
+    store: KvStoreOnDisk,
+    minGarbagePart: number,
+    withOtherTables: boolean,
+  ): Promise<boolean> {
     const { kv } = this.keySpace;
     if (!(await this.#runStep(store, () => store.writeTables()))) return false;
     for await (const { from, to, fileBytes, compact } of store.revisionParts(kv.revision)) {
@@ -113,7 +110,7 @@ export class SpaceReclaimer {
       if (fileBytes - kv.storedBytes(from, to) <= minGarbagePart * fileBytes) continue;
       if (!(await this.#runStep(store, compact))) return false;
     }
-    return true;
+    return !withOtherTables || this.#runStep(store, () => store.compactOtherTables());
   }
 
   /** Resolves to false, without running the step, if the disk has too little free space. */

@@ -96,7 +96,7 @@ export function alarmFinding(
 function* ownReports({ reports }: Reports): Generator<Finding> {
   for (const member of reports) {
     const { findings, errors, secondClusterUrl: url } = member.status;
-    if (url) yield finding('SECOND_CLUSTER', `alarm: a second cluster answers at ${url}`);
+    if (url) yield finding('SECOND_CLUSTER', `split brain: a second cluster answers at ${url}`);
     // Members of 0.3.0 and of etcd report only text.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
@@ -129,7 +129,7 @@ function* backups({ reports }: Reports): Generator<Finding> {
   else yield finding('BACKUPS_FAIL', `backups fail at ${listNames(failing)}; ${facts}`, failing);
   for (const [warning, group] of groupBy(all, ({ warning }) => warning)) {
     if (warning === '') continue;
-    const risk = 'after a loss of all data, the cluster may not return from its last backup';
+    const risk = 'after a loss of all data, automatic restore may not use the last backup';
     yield finding('BACKUPS_AMBIGUOUS', `${risk}; at ${listNames(group)}, ${warning}`, group);
   }
 }
@@ -142,35 +142,38 @@ function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Find
     // A restart would not help a member that has diverged. Its alarm has the remedy.
     if (best?.divergedIds.includes(member.id)) continue;
     const problem = memberProblem(member, best?.appliedIndex ?? 0);
-    if (problem) yield finding(problem[0], `${shownName(member)} ${problem[1]}`, [member]);
+    if (problem) yield problem;
   }
 }
 
-function memberProblem(
-  { status, isLearner, isUnhealthy, phase }: DescribedMember,
-  appliedIndex: number,
-): [FindingCode, string] | null {
+function memberProblem(member: DescribedMember, appliedIndex: number): Finding | null {
+  const { status, isLearner, isUnhealthy, phase } = member;
+  const report = (code: FindingCode, text: string) =>
+    finding(code, `${shownName(member)} ${text}`, [member]);
   const isSelfManaged = phase !== '';
   if (status === undefined) {
-    if (!isLearner) return [isSelfManaged ? 'REPLICA_DOWN' : 'VOTER_DOWN', 'does not answer'];
+    if (!isLearner) return report(isSelfManaged ? 'REPLICA_DOWN' : 'VOTER_DOWN', 'does not answer');
     // The learners of a self-managed cluster come and go with each deploy.
-    return isSelfManaged && phase !== 'running' ? null : ['LEARNER_DOWN', 'does not answer'];
+    return isSelfManaged && phase !== 'running' ? null : report('LEARNER_DOWN', 'does not answer');
   }
   if (status.leaderId === 0n) {
-    return [isLearner ? 'LEARNER_STALLED' : 'VOTER_CUT_OFF', 'has no leader'];
+    return report(isLearner ? 'LEARNER_STALLED' : 'VOTER_CUT_OFF', 'has no leader');
   }
   if (isUnhealthy) {
-    return [isLearner ? 'LEARNER_STALLED' : 'VOTER_STALLED', 'does not store entries in time'];
+    return report(
+      isLearner ? 'LEARNER_STALLED' : 'VOTER_STALLED',
+      'does not store entries in time',
+    );
   }
   const lag = appliedIndex - status.appliedIndex;
-  if (lag > USUAL_LAG) return ['LAGGING', `is ${lag} entries behind`];
-  return isLearner && !isSelfManaged ? ['LEARNER_WAITS', 'is a learner'] : null;
+  if (lag > USUAL_LAG) return report('LAGGING', `is ${lag} entries behind`);
+  return isLearner && !isSelfManaged ? report('LEARNER_WAITS', 'is a learner') : null;
 }
 
 function* leaders({ reports }: Cluster): Generator<Finding> {
   const leading = reports.filter(({ status }) => status.role === 'leader');
   if (leading.length > 1) {
-    yield finding('SEVERAL_LEADERS', `several members lead: ${listNames(leading)}`, leading);
+    yield finding('SEVERAL_LEADERS', `more than one leader: ${listNames(leading)}`, leading);
   }
 }
 
@@ -222,7 +225,7 @@ function* discovery({ members, reports }: Cluster): Generator<Finding> {
   if (reports.length < members.length) return;
   for (const gap of new Set(reports.flatMap(({ status }) => status.discoveryGaps))) {
     const group = reports.filter(({ status }) => status.discoveryGaps.includes(gap));
-    const risk = 'after a loss of all data, the cluster would not return';
+    const risk = 'after a loss of all data, automatic restore would fail';
     yield finding(
       'DISCOVERY_GAP',
       `${risk}, because of --join at ${listNames(group)}: ${gap}`,

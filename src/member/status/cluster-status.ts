@@ -9,12 +9,12 @@ import type {
   Finding,
   MemberStatus,
 } from '../../rpc/generated/raftkv.status.js';
-import type * as api from '../api.js';
+import type { Maintenance } from '../maintenance/maintenance.js';
 import type { MemberContext } from '../context.js';
-import { membersOf } from '../membership/reconfiguration.js';
-import type { DiskUsage } from '../space/disk-usage.js';
+import { toMemberRecords } from '../membership/reconfiguration.js';
 import { checkReports } from './checks.js';
-import type { HealthCheck } from './health-check.js';
+import { finding } from './findings.js';
+import { currentHealth, type HealthCheck } from './health-check.js';
 import { etcdErrors, ownFindings } from './own-findings.js';
 
 /** Estimated size of the records that `kv.bytes` does not count. */
@@ -27,22 +27,22 @@ const RECENT_CHECK_TIMEOUTS = 5;
 export class StatusReporter {
   /** See `MemberStatus.second_cluster_url` in proto/status.proto. */
   secondClusterUrl = '';
+  /** See `MemberStatus.discovery_gaps` in proto/status.proto. */
   discoveryGaps: readonly string[] = [];
+  /** The members that `--join` does not show. */
   undiscoveredIds: readonly bigint[] = [];
-  removalKnownBy: bigint | undefined;
+  /** Set if the member takes scheduled backups. */
   describeBackups: (() => BackupStatus) | undefined;
+  /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
+  isMajorityLost = false;
   /** The repairs that this member is about to begin. */
   ownRepairs = 0;
-  /** The clock reading (ms) at which each peer last announced a repair. */
-  readonly announcedRepairs = new Map<bigint, number>();
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
 
   constructor(
     private readonly context: MemberContext,
-    private readonly membership: Pick<api.MembershipApi, 'isLearner'>,
-    private readonly maintenance: Pick<api.MaintenanceApi, 'alarms' | 'disk' | 'memory'>,
-    private readonly usage: DiskUsage,
+    private readonly maintenance: Maintenance,
     private readonly healthCheck: HealthCheck,
     /** See `Autopilot.hasVacancy`. */
     private readonly hasVacancy: () => boolean,
@@ -50,17 +50,18 @@ export class StatusReporter {
     this.#startedAt = context.clock.now();
   }
 
-  status(): api.MemberStatus {
-    const { memberId, clusterId, consensus } = this.context;
-    const { revision, bytes } = this.context.kv();
-    const { dbSizeBytes } = this.usage;
+  /** What this member reports about itself in Maintenance.Status and in its metrics. */
+  status() {
+    const { memberId, clusterId, consensus, kv } = this.context;
+    const { revision, bytes } = kv();
+    const { dbSizeBytes } = this.maintenance.disk;
     return {
       memberId,
       clusterId,
       term: consensus.term,
       role: consensus.isStopped ? 'follower' : consensus.role,
       leaderId: consensus.isStopped ? null : consensus.leaderId,
-      isLearner: this.membership.isLearner,
+      isLearner: kv().member(memberId)?.isLearner === true,
       commitIndex: consensus.commitIndex,
       lastApplied: consensus.lastApplied,
       revision,
@@ -69,7 +70,11 @@ export class StatusReporter {
     };
   }
 
-  /** See `MemberApi.describeMembers`. */
+  /**
+   * Describes all members. Those that do not respond within an election timeout have no status. The
+   * leader runs a health check, which appends an empty entry, unless `check` is `recent` and it has
+   * a recent result.
+   */
   async describeMembers(check: 'new' | 'recent' = 'new'): Promise<readonly DescribedMember[]> {
     const { kv, consensus, heartbeatIntervalMs, electionTimeoutMs } = this.context;
     const maxAgeMs =
@@ -92,6 +97,7 @@ export class StatusReporter {
     return withUnknown(known, [...incoming, ...outgoing]).map((member, place) => {
       const { id, name, peerURLs, clientURLs, zone = '', votersOption = 0 } = member;
       const [isIncoming, isOutgoing] = [incoming.includes(id), outgoing.includes(id)];
+      const change = isIncoming ? 'gaining' : 'losing';
       const status = statuses[place];
       return {
         id,
@@ -99,17 +105,21 @@ export class StatusReporter {
         peerUrls: [...peerURLs],
         clientUrls: [...clientURLs],
         isLearner: !isIncoming && !isOutgoing,
-        voteChange: isIncoming === isOutgoing ? '' : isIncoming ? 'gaining' : 'losing',
+        voteChange: isIncoming === isOutgoing ? '' : change,
         isUnhealthy: unhealthyIds.includes(id),
         status,
-        phase: phaseOf(member, status !== undefined),
+        phase: describePhase(member, status !== undefined),
         zone,
         votersOption,
       };
     });
   }
 
-  /** See `MemberApi.recentHealth`. Callers share one request, so that they cannot flood a peer. */
+  /**
+   * The result of the leader's health check, at most a few election timeouts old. Undefined if
+   * there is no leader or the leader does not answer. Callers share one request, so that they
+   * cannot flood a peer.
+   */
   async recentHealth(): Promise<ClusterHealth | undefined> {
     const { consensus, electionTimeoutMs } = this.context;
     if (consensus.leaderId === null) return undefined;
@@ -148,13 +158,25 @@ export class StatusReporter {
     return isChecking ? { ...status, health: await this.healthCheck.run(healthMaxAgeMs) } : status;
   }
 
-  /** What this member finds without asking others. */
+  /** What this member knows without asking others now. For the metrics. */
   findings(): Finding[] {
-    const { memberId: id, kv } = this.context;
-    const members = kv().members();
-    const name = members.find((member) => member.id === id)?.name ?? '';
-    const report = { id, name, status: this.describe(), isUnhealthy: false };
-    return checkReports({ members, reports: [report] });
+    const { memberId: id, kv, consensus } = this.context;
+    const report = {
+      id,
+      name: kv().member(id)?.name ?? '',
+      status: this.describe(),
+      isUnhealthy: false,
+    };
+    const findings = checkReports({ members: kv().members(), reports: [report] });
+    const health = currentHealth(consensus);
+    if (consensus.leaderId === null && this.isMajorityLost) {
+      findings.push(finding('NO_MAJORITY', 'no majority of the voters answers'));
+    } else if (consensus.leaderId === null) {
+      findings.push(finding('NO_LEADER', 'this member has no leader'));
+    } else if (health && health.tolerance < 0) {
+      findings.push(finding('STALLED', 'no majority of the voters stores entries'));
+    }
+    return findings;
   }
 
   /** The status of this member with the details that the web console shows. */
@@ -162,7 +184,7 @@ export class StatusReporter {
     const { clock, consensus, kv, quotaBytes = 0, maxMemoryBytes = 0 } = this.context;
     const status = this.status();
     const now = clock.now();
-    const { freeBytes } = this.usage;
+    const { freeBytes } = this.maintenance.disk;
     return {
       ...status,
       version: VERSION,
@@ -208,7 +230,7 @@ export class StatusReporter {
 /** `members`, followed by a record without a name for each further id. */
 function withUnknown(members: readonly MemberRecord[], ids: readonly bigint[]): MemberRecord[] {
   const unknown = [...new Set(ids)].filter((id) => !members.some((member) => member.id === id));
-  return [...members, ...membersOf({ voters: unknown, learners: [] })];
+  return [...members, ...toMemberRecords({ voters: unknown, learners: [] })];
 }
 
 function byLatestLog(a: MemberStatus, b: MemberStatus): number {
@@ -216,7 +238,7 @@ function byLatestLog(a: MemberStatus, b: MemberStatus): number {
 }
 
 /** See `DescribedMember.phase` in proto/status.proto. */
-function phaseOf({ management, incarnation }: MemberRecord, isAnswering: boolean): string {
+function describePhase({ management, incarnation }: MemberRecord, isAnswering: boolean): string {
   if (!management) return '';
   if (!management.isStopping) return incarnation ? 'running' : 'joining';
   if (management.isTemporary) return 'leaving';

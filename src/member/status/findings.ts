@@ -41,7 +41,11 @@ const FINDINGS = {
 
   SECOND_CLUSTER: ['error', 'cluster', 'see docs/how-to/self-managed.md, "A second cluster"'],
   SEVERAL_LEADERS: ['error', 'cluster', `if this lasts, ${DIVERGENCE}`],
-  VERSIONS_DIFFER: ['warning', 'versions', 'upgrade all, one by one'],
+  VERSIONS_DIFFER: [
+    'warning',
+    'versions',
+    'upgrade all members to the same version, one at a time',
+  ],
   DISCOVERY_GAP: [
     'warning',
     'discovery',
@@ -50,8 +54,8 @@ const FINDINGS = {
   UNDISCOVERED: [
     'warning',
     'discovery',
-    'add it, or a loss of disks can cause a split brain; see docs/how-to/self-managed.md, ' +
-      '"Add or replace a machine"',
+    'add that member to --join, or a loss of disks can cause a split brain; ' +
+      'see docs/how-to/self-managed.md, "Add or replace a machine"',
   ],
 
   DISK_LOW: ['error', 'member', 'free disk space before the member stops'],
@@ -71,7 +75,7 @@ const FINDINGS = {
   VOTERS_OPTION: [
     'warning',
     'voters',
-    'correct the option, or the cluster with `raftkv member set-voters`',
+    'correct --voters, or change the setting of the cluster with `raftkv member set-voters`',
   ],
   VOTERS_NEEDED: [
     'warning',
@@ -81,7 +85,7 @@ const FINDINGS = {
   ],
 
   ZONE_SPARE: ['ok', 'zones', ''],
-  ZONE_NEEDED: ['warning', 'zones', 'it needs healthy voters in at least three zones'],
+  ZONE_NEEDED: ['warning', 'zones', 'run healthy voters in at least three zones'],
 
   BACKUPS_WORK: ['ok', 'backups', ''],
   BACKUPS_FAIL: ['error', 'backups', 'see docs/how-to/runbooks.md, "Backups fail"'],

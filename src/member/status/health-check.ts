@@ -41,7 +41,7 @@ export class HealthCheck {
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };
     for (; ; await clock.sleep(POLL_MS)) {
-      const health = clusterHealthOf(consensus);
+      const health = currentHealth(consensus);
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = memberIdsOf(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
@@ -53,7 +53,7 @@ export class HealthCheck {
 }
 
 /** What the leader knows now. Undefined on other members. */
-export function clusterHealthOf(consensus: RaftStatus): ClusterHealth | undefined {
+export function currentHealth(consensus: RaftStatus): ClusterHealth | undefined {
   if (!consensus.isLeader || consensus.isStopped) return undefined;
   const isHealthy = (id: bigint) => consensus.healthOf(id).isHealthy;
   return {

@@ -3,7 +3,7 @@ import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { shortText } from '../../lib/logger.js';
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
-import type { MaintenanceApi } from '../api.js';
+import type { Maintenance } from '../maintenance/maintenance.js';
 import { alarmFinding, type Named, shownName } from './checks.js';
 import { finding } from './findings.js';
 
@@ -18,10 +18,10 @@ export const ALARM_NAMES = {
   [AlarmType.diverged]: 'DIVERGED',
 } as const satisfies Record<AlarmType, string>;
 
-type Maintenance = Pick<MaintenanceApi, 'alarms' | 'disk' | 'memory'>;
+type Limits = Pick<Maintenance, 'alarms' | 'disk' | 'memory'>;
 
 export function ownFindings(
-  maintenance: Maintenance,
+  maintenance: Limits,
   members: readonly Named[],
   undiscoveredIds: readonly bigint[],
   shedCaller: Owner | null,
@@ -47,7 +47,7 @@ function shedding([user, host]: Owner): Finding {
 }
 
 /** `StatusResponse.errors`. etcd's tools report a member with such an error as unhealthy. */
-export function etcdErrors(maintenance: Maintenance): string[] {
+export function etcdErrors(maintenance: Limits): string[] {
   // This is the protobuf text format, as in etcd.
   const alarms = maintenance.alarms().map(({ memberId, type }) => {
     return `${memberId === 0n ? '' : `memberID:${memberId} `}alarm:${ALARM_NAMES[type]}`;
@@ -55,7 +55,7 @@ export function etcdErrors(maintenance: Maintenance): string[] {
   return [...alarms, ...Array.from(checkSpace(maintenance), ({ message }) => message)];
 }
 
-function* checkSpace({ disk, memory }: Maintenance): Generator<Finding> {
+function* checkSpace({ disk, memory }: Limits): Generator<Finding> {
   if (disk.isLow) yield finding('DISK_LOW', `disk almost full, ${mib(disk.freeBytes)} MiB free`);
   if (memory.usedBytes >= LOW_MEMORY_PART * memory.maxBytes) {
     const used = `${mib(memory.usedBytes)} of ${mib(memory.maxBytes)} MiB`;

@@ -2,6 +2,7 @@
  * The only place that judges the health of a cluster. All other code shows this verdict or acts on
  * it.
  */
+import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
 import { failureDomainOf, majorityOf, toleranceOf, votersAmong } from '../../lib/voters.js';
 import type {
@@ -31,7 +32,7 @@ const isLed = ({ status }: DescribedMember) => status !== undefined && status.le
 /** @param wantedVoters see `MembersResponse` in proto/status.proto */
 export function judge(members: readonly DescribedMember[], wantedVoters = 0): Verdict {
   const sets = votersAmong(members);
-  const voters = members.filter(({ isLearner }) => !isLearner);
+  const voters = members.filter(isVoter);
   // If a majority has a leader, a member without a leader is partitioned or belongs to another
   // timeline.
   const isPresent = toleranceOf(sets, isLed) >= 0 ? isLed : answers;

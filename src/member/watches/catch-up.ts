@@ -8,11 +8,11 @@ import {
   type HubWatch,
   type RecentEvents,
   SharedEvent,
-  type Slice,
+  type EventBatch,
 } from './watch.js';
 
 /** The maximum number of revisions in one notification, as in etcd. */
-const MAX_SLICE_REVISIONS = 1000;
+const MAX_BATCH_REVISIONS = 1000;
 
 /** The maximum number of changes read, and of bytes sent, in one turn of the event loop. */
 export const TURN_CHANGES = 1000;
@@ -46,13 +46,13 @@ export class TurnBudget {
  * @param current the current revision, at least `watch.next`
  * @returns null if the revision `watch.next` is large, and must be sent in parts
  */
-export function readSlice(
+export function readBatch(
   log: ChangeLog,
   recent: RecentEvents,
   watch: HubWatch,
   current: number,
   budget: TurnBudget,
-): Slice | null {
+): EventBatch | null {
   if (watch.nextSub > 0) return null;
   return watch.request.rangeEnd === ''
     ? readKey(log, watch, current, budget)
@@ -60,16 +60,16 @@ export function readSlice(
 }
 
 /** Reads the changes of one key through its index, without reading the changes of other keys. */
-function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnBudget): Slice {
-  // Read at least one change even if the budget is spent, because an empty slice means that there
+function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnBudget): EventBatch {
+  // Read at least one change even if the budget is spent, because an empty batch means that there
   // are no more changes.
-  const limit = Math.max(1, Math.min(MAX_SLICE_REVISIONS, budget.changes));
+  const limit = Math.max(1, Math.min(MAX_BATCH_REVISIONS, budget.changes));
   const { changes, isAll } = log.of(watch.request.key, watch.next, limit, budget.bytes);
   const events: SharedEvent[] = [];
   const { prevKv } = watch.request;
   let through = 0;
   for (const change of changes) {
-    // A slice contains complete revisions only.
+    // A batch contains complete revisions only.
     if (prevKv && budget.bytes <= 0 && through > 0 && change.revision > through) {
       return { events, through };
     }
@@ -89,7 +89,7 @@ function readRange(
   watch: HubWatch,
   current: number,
   budget: TurnBudget,
-): Slice | null {
+): EventBatch | null {
   const events: SharedEvent[] = [];
   const { prevKv } = watch.request;
   let revision = watch.next;
@@ -107,7 +107,7 @@ function readRange(
       events.push(event);
     }
     if (matching.length > 0) revisions++;
-    if (revision >= current || revisions >= MAX_SLICE_REVISIONS || budget.isSpent) {
+    if (revision >= current || revisions >= MAX_BATCH_REVISIONS || budget.isSpent) {
       return { events, through: revision };
     }
   }

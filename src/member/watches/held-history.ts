@@ -26,7 +26,7 @@ export class HeldHistory {
     this.#holds.set(watch, { log: log.hold(watch.next - 1), begunAt: now, idleSince: Infinity });
   }
 
-  logOf(watch: HubWatch): ChangeLog | undefined {
+  findLog(watch: HubWatch): ChangeLog | undefined {
     return this.#holds.get(watch)?.log;
   }
 

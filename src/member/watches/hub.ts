@@ -8,9 +8,9 @@ import type { Clock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import type { Random } from '../../lib/random.js';
-import type { KeyChange, WatchListener, WatchRequest } from '../api.js';
+import type { KeyChange, WatchListener, WatchRequest } from '../calls.js';
 import { stoppedError } from '../errors.js';
-import { readSlice, TURN_CHANGES, TurnBudget } from './catch-up.js';
+import { readBatch, TURN_CHANGES, TurnBudget } from './catch-up.js';
 import { HeldHistory } from './held-history.js';
 import { LargeRevisions } from './large-revisions.js';
 import {
@@ -53,9 +53,10 @@ export class WatchHub {
   revision: number;
   /** The last revision whose events all synced watches have received. */
   notifiedRevision: number;
+  /** The watches that have not ended. */
+  readonly #all = new Set<HubWatch>();
   readonly #synced: WatchIndex;
   readonly #unsynced = new Set<HubWatch>();
-  readonly #slow = new Set<HubWatch>();
   /** The unsynced watches in the order of their turns, and some that were cancelled meanwhile. */
   #queue = new FairQueue<HubWatch>();
   readonly #recent: RecentEvents;
@@ -66,8 +67,6 @@ export class WatchHub {
   readonly #slice: Slice;
   #steps = 0;
   #isClosed = false;
-  /** The number of watches that have not ended. */
-  size = 0;
   /** Events that listeners have taken, counted once per watch. */
   sentEvents = 0;
   readonly mayHaveWork = new Condition();
@@ -81,8 +80,8 @@ export class WatchHub {
       {
         deliver: (watch, events, nextSub) => this.#deliverPart(watch, events, nextSub),
         giveBack: (watch) => this.#place(watch),
-        heldLogOf: (watch) => this.#held.logOf(watch),
       },
+      this.#held,
       turnChanges,
     );
     this.#turnChanges = turnChanges;
@@ -94,8 +93,12 @@ export class WatchHub {
     this.notifiedRevision = kv.revision;
   }
 
+  get size(): number {
+    return this.#all.size;
+  }
+
   get slowCount(): number {
-    return this.#slow.size;
+    return [...this.#all].filter(({ state }) => state === 'slow').length;
   }
 
   /** Memory of the cached events. */
@@ -108,7 +111,7 @@ export class WatchHub {
     if (this.#isClosed) throw stoppedError();
     const next = request.startRevision === 0 ? this.revision + 1 : request.startRevision;
     const watch = new HubWatch(this, request, listener, next);
-    this.size++;
+    this.#all.add(watch);
     this.#place(watch);
     return watch;
   }
@@ -116,7 +119,6 @@ export class WatchHub {
   resume(watch: HubWatch): void {
     if (watch.state !== 'slow') return;
     this.#held.onRead(watch);
-    this.#slow.delete(watch);
     this.#place(watch);
   }
 
@@ -125,9 +127,8 @@ export class WatchHub {
     if (watch.state === 'synced') this.#synced.remove(watch);
     if (watch.state === 'large') this.#large.remove(watch);
     this.#unsynced.delete(watch);
-    this.#slow.delete(watch);
     this.#held.release(watch);
-    this.size--;
+    this.#all.delete(watch);
     watch.state = 'over';
     if (this.#unsynced.size === 0 && this.#queue.amount > 0) this.#queue = new FairQueue();
     this.mayHaveWork.notifyAll();
@@ -182,7 +183,8 @@ export class WatchHub {
     this.revision = kv.revision;
     this.notifiedRevision = kv.revision;
     this.#recent.clear();
-    for (const watch of [...this.#synced.watches()]) {
+    for (const watch of this.#all) {
+      if (watch.state !== 'synced') continue;
       watch.next = Math.max(watch.next, syncedRevision + 1);
       if (watch.next > this.revision) continue;
       this.#synced.remove(watch);
@@ -195,13 +197,7 @@ export class WatchHub {
   close(): void {
     this.#isClosed = true;
     const stopped = stoppedError();
-    const all = [
-      ...this.#synced.watches(),
-      ...this.#unsynced,
-      ...this.#slow,
-      ...this.#large.watches(),
-    ];
-    for (const watch of all) this.#fail(watch, stopped);
+    for (const watch of this.#all) this.#fail(watch, stopped);
     this.#large.interrupt();
     this.#notifying = null;
     this.notifiedRevision = this.revision;
@@ -244,7 +240,7 @@ export class WatchHub {
   #advance(watch: HubWatch, kv: WatchedKeys, budget: TurnBudget): void {
     budget.spend(1, 0);
     // The cached events are only for watches that need nothing compacted.
-    const held = watch.next <= kv.compactRevision ? this.#held.logOf(watch) : undefined;
+    const held = watch.next <= kv.compactRevision ? this.#held.findLog(watch) : undefined;
     const log = held ?? kv.changes;
     const recent = held ? new RecentEvents(this.#turnChanges) : this.#recent;
     const { compactRevision } = log;
@@ -254,14 +250,14 @@ export class WatchHub {
       watch.listener.onCompacted(compactRevision);
       return;
     }
-    const slice = readSlice(log, recent, watch, this.revision, budget);
-    if (slice === null) {
+    const batch = readBatch(log, recent, watch, this.revision, budget);
+    if (batch === null) {
       this.#unsynced.delete(watch);
       watch.state = 'large';
       this.#large.add(watch);
       return;
     }
-    const { events, through } = slice;
+    const { events, through } = batch;
     const isTaken = events.length === 0 || this.#notify(watch, events, through);
     if (watch.state !== 'unsynced') return;
     if (!isTaken) return this.#setSlow(watch);
@@ -298,7 +294,7 @@ export class WatchHub {
     }
     if (events.length === 1) {
       const { key, isDelete } = events[0]!;
-      for (const group of this.#synced.groupsOf(key, isDelete)) {
+      for (const group of this.#synced.findGroups(key, isDelete)) {
         yield* this.#notifyGroup(group, events, revision);
       }
       return;
@@ -307,7 +303,7 @@ export class WatchHub {
     // all events.
     const spans = new Map<WatchGroup, { readonly first: number; last: number }>();
     for (const [place, { key, isDelete }] of events.entries()) {
-      for (const group of this.#synced.groupsOf(key, isDelete)) {
+      for (const group of this.#synced.findGroups(key, isDelete)) {
         const span = spans.get(group);
         if (span === undefined) spans.set(group, { first: place, last: place });
         else span.last = place;
@@ -344,7 +340,7 @@ export class WatchHub {
   *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
     const seen = new Set<WatchGroup>();
     for (const { key, isDelete } of log.at(revision)) {
-      for (const group of this.#synced.groupsOf(key, isDelete)) {
+      for (const group of this.#synced.findGroups(key, isDelete)) {
         if (seen.has(group)) continue;
         seen.add(group);
         for (const watch of group.watches) {
@@ -407,6 +403,5 @@ export class WatchHub {
   #setSlow(watch: HubWatch): void {
     this.#unsynced.delete(watch);
     watch.state = 'slow';
-    this.#slow.add(watch);
   }
 }

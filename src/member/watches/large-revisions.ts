@@ -2,8 +2,9 @@ import type { ChangeLog } from '../../kv/change-log.js';
 import { StepBudget, type Steps } from '../../kv/steps.js';
 import { StringMap } from '../../lib/seeded-map.js';
 import { TURN_BYTES } from './catch-up.js';
+import type { HeldHistory } from './held-history.js';
 import { type HubWatch, SharedEvent } from './watch.js';
-import { groupNameOf } from './watch-index.js';
+import { formatGroupName } from './watch-index.js';
 
 /** What LargeRevisions needs of the hub. */
 export interface PartReceiver {
@@ -15,8 +16,6 @@ export interface PartReceiver {
   deliver(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void;
   /** Returns a watch to the hub, where it continues from its current position. */
   giveBack(watch: HubWatch): void;
-  /** The history that is held for a watch, if any. */
-  heldLogOf(watch: HubWatch): ChangeLog | undefined;
 }
 
 /**
@@ -35,6 +34,7 @@ export class LargeRevisions {
   /** @param turnChanges the maximum number of changes read in a turn, and of events in a part */
   constructor(
     private readonly receiver: PartReceiver,
+    private readonly held: HeldHistory,
     private readonly turnChanges: number,
   ) {}
 
@@ -44,23 +44,16 @@ export class LargeRevisions {
 
   /** Sends the revision `watch.next`, from `watch.nextSub` on. */
   add(watch: HubWatch): void {
-    const name = partyNameOf(watch);
+    const name = formatPartyName(watch);
     const party = this.#waiting.get(name) ?? new Set();
     this.#waiting.set(name, party.add(watch));
   }
 
   remove(watch: HubWatch): void {
-    if (this.#current?.party.delete(watch) === true) {
-      return;
-    }
-    const name = partyNameOf(watch);
+    if (this.#current?.party.delete(watch) === true) return;
+    const name = formatPartyName(watch);
     const party = this.#waiting.get(name);
     if (party?.delete(watch) === true && party.size === 0) this.#waiting.delete(name);
-  }
-
-  *watches(): Iterable<HubWatch> {
-    yield* this.#current?.party ?? [];
-    for (const party of this.#waiting.values()) yield* party;
   }
 
   /** Stops reading, and gives the watches of the current party back. */
@@ -93,7 +86,7 @@ export class LargeRevisions {
   /** If one watch of the party holds history, the party does too, since that watch may leave. */
   #logFor(party: ReadonlySet<HubWatch>, revision: number): ChangeLog | undefined {
     for (const watch of party) {
-      const held = this.receiver.heldLogOf(watch);
+      const held = this.held.findLog(watch);
       if (held) return held.hold(revision - 1);
     }
     return undefined;
@@ -105,7 +98,7 @@ export class LargeRevisions {
     const { first, last } =
       nextSub > 0
         ? { first: nextSub, last: Infinity }
-        : yield* log.spanOf(request.key, end, revision, budget);
+        : yield* log.findSpan(request.key, end, revision, budget);
     let events: SharedEvent[] = [];
     let bytes = 0;
     let sub = first - 1;
@@ -143,6 +136,6 @@ export class LargeRevisions {
   }
 }
 
-function partyNameOf(watch: HubWatch): string {
-  return `${watch.next} ${watch.nextSub} ${watch.request.prevKv} ${groupNameOf(watch)}`;
+function formatPartyName(watch: HubWatch): string {
+  return `${watch.next} ${watch.nextSub} ${watch.request.prevKv} ${formatGroupName(watch)}`;
 }

@@ -1,4 +1,4 @@
-import { endOf, type KeyString, laterEnd } from '../../kv/key.js';
+import { compareKeys, type KeyString } from '../../kv/key.js';
 import { Fifo } from '../../lib/fifo.js';
 import type { Random } from '../../lib/random.js';
 import { StringMap } from '../../lib/seeded-map.js';
@@ -8,20 +8,20 @@ import type { HubWatch, WatchGroup } from './watch.js';
  * Finds the watches of a key. The time does not depend on the number of watches of other keys.
  *
  * Invariant: a watch is in at most one group, which is `watch.group`. A group without watches may
- * stay until `sweep`, but `groupsOf` never returns it.
+ * stay until `sweep`, but `findGroups` never returns it.
  */
 export class WatchIndex {
   readonly #groups = new StringMap<WatchGroup>();
   /** Groups of a single key: at most one per combination of filters. */
   readonly #single = new StringMap<WatchGroup[]>();
-  readonly #ranges: RangeTree<WatchGroup>;
+  readonly #ranges: RangeTree;
   /** Groups that have lost their last watch. See `sweep`. */
   readonly #emptied = new Fifo<WatchGroup>();
   #size = 0;
 
   /** @param random null: deterministic, for tests */
   constructor(random: Random | null = null) {
-    this.#ranges = new RangeTree<WatchGroup>(compareGroups, random?.below(2 ** 32));
+    this.#ranges = new RangeTree(random?.below(2 ** 32));
   }
 
   get isEmpty(): boolean {
@@ -35,29 +35,19 @@ export class WatchIndex {
   add(watch: HubWatch): void {
     this.sweep(2); // so empty groups cannot pile up
     this.#size++;
-    const name = groupNameOf(watch);
-    const known = this.#groups.get(name);
-    if (known !== undefined) {
-      known.watches.add(watch);
-      watch.group = known;
-      return;
-    }
-    const { key, rangeEnd, noPut, noDelete } = watch.request;
-    const end = endOf(key, rangeEnd);
+    const name = formatGroupName(watch);
+    watch.group = this.#groups.get(name) ?? this.#addGroup(name, watch);
+    watch.group.watches.add(watch);
+  }
+
+  #addGroup(name: string, { request, end }: HubWatch): WatchGroup {
+    const { key: from, rangeEnd, noPut, noDelete } = request;
     const isRange = rangeEnd !== '';
-    const group: WatchGroup = {
-      name,
-      isRange,
-      from: key,
-      end,
-      noPut,
-      noDelete,
-      watches: new Set([watch]),
-    };
-    watch.group = group;
+    const group: WatchGroup = { name, isRange, from, end, noPut, noDelete, watches: new Set() };
     if (isRange) this.#ranges.add(group);
-    else this.#single.set(key, [...(this.#single.get(key) ?? []), group]);
+    else this.#single.set(from, [...(this.#single.get(from) ?? []), group]);
     this.#groups.set(name, group);
+    return group;
   }
 
   /** Takes constant time, because a connection can end with 100,000 watches in one turn. */
@@ -93,7 +83,7 @@ export class WatchIndex {
   }
 
   /** Returns the groups that receive a change of `key`. */
-  groupsOf(key: KeyString, isDelete: boolean): WatchGroup[] {
+  findGroups(key: KeyString, isDelete: boolean): WatchGroup[] {
     const found: WatchGroup[] = [];
     const visit = (group: WatchGroup) => {
       if (group.watches.size > 0 && !(isDelete ? group.noDelete : group.noPut)) found.push(group);
@@ -102,62 +92,47 @@ export class WatchIndex {
     this.#ranges.visit(key, visit);
     return found;
   }
-
-  *watches(): Iterable<HubWatch> {
-    for (const group of this.#groups.values()) yield* group.watches;
-  }
 }
 
-export function groupNameOf({ request: { key, rangeEnd, noPut, noDelete } }: HubWatch): string {
-  return `${noPut ? 1 : 0}${noDelete ? 1 : 0}${key.length} ${key}${rangeEnd}`;
+export function formatGroupName({ request: { key, rangeEnd, noPut, noDelete } }: HubWatch): string {
+  return `${Number(noPut)}${Number(noDelete)}${key.length} ${key}${rangeEnd}`;
 }
 
 function compareGroups(a: WatchGroup, b: WatchGroup): number {
-  if (a.from !== b.from) return a.from < b.from ? -1 : 1;
-  if (a.name === b.name) return 0;
-  return a.name < b.name ? -1 : 1;
-}
-
-/** A range of keys. `end` is exclusive; null: no end. */
-export interface Interval {
-  readonly from: KeyString;
-  readonly end: KeyString | null;
+  return compareKeys(a.from, b.from) || compareKeys(a.name, b.name);
 }
 
 const DEFAULT_SEED = 0x9e3779b9;
 
-interface Node<T extends Interval> {
-  readonly item: T;
+interface Node {
+  readonly item: WatchGroup;
   /** Random. A parent has a higher priority than its children, which balances the tree. */
   readonly priority: number;
-  left: Node<T> | null;
-  right: Node<T> | null;
+  left: Node | null;
+  right: Node | null;
   /** The highest end in this subtree. */
-  maxEnd: KeyString | null;
+  maxEnd: KeyString;
 }
 
 /**
- * An interval tree: finds all ranges that contain a key. A treap ordered by the start of the
+ * An interval tree: finds all groups whose range contains a key. A treap ordered by the start of the
  * ranges, in which each node knows the highest end of its subtree. O(log n) to add and remove,
  * O(log n + found) to visit.
  */
-export class RangeTree<T extends Interval> {
-  #root: Node<T> | null = null;
+export class RangeTree {
+  #root: Node | null = null;
   #seed: number;
-  readonly #compare: (a: T, b: T) => number;
 
   /**
-   * @param compare a total order, first by `from`
    * @param seed 32 bits that clients must not be able to guess. Otherwise they could choose ranges
    *   that unbalance the tree
    */
-  constructor(compare: (a: T, b: T) => number, seed = DEFAULT_SEED) {
-    this.#compare = compare;
+  constructor(seed = DEFAULT_SEED) {
     this.#seed = seed >>> 0 || DEFAULT_SEED;
   }
 
   /** `item` must not be in the tree already. */
-  add(item: T): void {
+  add(item: WatchGroup): void {
     const node = {
       item,
       priority: this.#nextPriority(),
@@ -165,32 +140,22 @@ export class RangeTree<T extends Interval> {
       right: null,
       maxEnd: item.end,
     };
-    this.#root = this.#insert(this.#root, node);
+    const [less, greater] = this.#split(this.#root, item);
+    this.#root = joined(joined(less, node), greater);
   }
 
-  remove(item: T): void {
+  remove(item: WatchGroup): void {
     this.#root = this.#without(this.#root, item);
   }
 
   /** Calls `visitor` with every item whose range contains `key`. */
-  visit(key: KeyString, visitor: (item: T) => void): void {
+  visit(key: KeyString, visitor: (item: WatchGroup) => void): void {
     visitNode(this.#root, key, visitor);
   }
 
-  #insert(tree: Node<T> | null, node: Node<T>): Node<T> {
-    if (tree === null) return node;
-    if (node.priority > tree.priority) {
-      [node.left, node.right] = this.#split(tree, node.item);
-      return updated(node);
-    }
-    if (this.#compare(node.item, tree.item) < 0) tree.left = this.#insert(tree.left, node);
-    else tree.right = this.#insert(tree.right, node);
-    return updated(tree);
-  }
-
-  #split(tree: Node<T> | null, at: T): [Node<T> | null, Node<T> | null] {
+  #split(tree: Node | null, at: WatchGroup): [Node | null, Node | null] {
     if (tree === null) return [null, null];
-    if (this.#compare(tree.item, at) < 0) {
+    if (compareGroups(tree.item, at) < 0) {
       const [less, greater] = this.#split(tree.right, at);
       tree.right = less;
       return [updated(tree), greater];
@@ -200,9 +165,9 @@ export class RangeTree<T extends Interval> {
     return [less, updated(tree)];
   }
 
-  #without(tree: Node<T> | null, item: T): Node<T> | null {
+  #without(tree: Node | null, item: WatchGroup): Node | null {
     if (tree === null) return null;
-    const order = this.#compare(item, tree.item);
+    const order = compareGroups(item, tree.item);
     if (order === 0) return joined(tree.left, tree.right);
     if (order < 0) tree.left = this.#without(tree.left, item);
     else tree.right = this.#without(tree.right, item);
@@ -220,28 +185,20 @@ export class RangeTree<T extends Interval> {
   }
 }
 
-function visitNode<T extends Interval>(
-  tree: Node<T> | null,
-  key: KeyString,
-  visitor: (item: T) => void,
-): void {
+function visitNode(tree: Node | null, key: KeyString, visitor: (item: WatchGroup) => void): void {
   let node = tree;
-  while (node !== null && isBefore(key, node.maxEnd)) {
+  while (node !== null && key < node.maxEnd) {
     if (key < node.item.from) {
       node = node.left;
       continue;
     }
     visitNode(node.left, key, visitor);
-    if (isBefore(key, node.item.end)) visitor(node.item);
+    if (key < node.item.end) visitor(node.item);
     node = node.right;
   }
 }
 
-function isBefore(key: KeyString, end: KeyString | null): boolean {
-  return end === null || key < end;
-}
-
-function joined<T extends Interval>(left: Node<T> | null, right: Node<T> | null): Node<T> | null {
+function joined(left: Node | null, right: Node | null): Node | null {
   if (left === null) return right;
   if (right === null) return left;
   if (left.priority > right.priority) {
@@ -252,12 +209,10 @@ function joined<T extends Interval>(left: Node<T> | null, right: Node<T> | null)
   return updated(right);
 }
 
-function updated<T extends Interval>(node: Node<T>): Node<T> {
-  node.maxEnd = laterEnd(node.item.end, laterEnd(maxEndOf(node.left), maxEndOf(node.right)));
+function updated(node: Node): Node {
+  const { item, left, right } = node;
+  node.maxEnd = item.end;
+  if (left && left.maxEnd > node.maxEnd) node.maxEnd = left.maxEnd;
+  if (right && right.maxEnd > node.maxEnd) node.maxEnd = right.maxEnd;
   return node;
-}
-
-/** Returns the empty key, which is lower than every end, for an empty tree. */
-function maxEndOf<T extends Interval>(node: Node<T> | null): KeyString | null {
-  return node === null ? '' : node.maxEnd;
 }

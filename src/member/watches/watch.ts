@@ -1,8 +1,8 @@
 import type { ChangeLog, LoggedChange } from '../../kv/change-log.js';
-import { endOf, type KeyString } from '../../kv/key.js';
+import { endOf, type KeyString, NO_END } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import { SeededMap } from '../../lib/seeded-map.js';
-import type { KeyChange, Watch, WatchListener, WatchRequest } from '../api.js';
+import type { KeyChange, Watch, WatchListener, WatchRequest } from '../calls.js';
 
 /**
  * Estimated memory of a watch apart from its keys, including what the gRPC service keeps for it.
@@ -23,8 +23,8 @@ export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
 /** Watches with the same range and filters. They receive the same events. */
 export interface WatchGroup {
   readonly from: KeyString;
-  /** Exclusive. Null: all keys from `from` on. */
-  readonly end: KeyString | null;
+  /** Exclusive. NO_END: all keys from `from` on. */
+  readonly end: KeyString;
   /** Unique among all groups. */
   readonly name: string;
   readonly isRange: boolean;
@@ -50,8 +50,8 @@ export class HubWatch implements Watch {
   nextSub = 0;
   /** Set by the WatchIndex while the watch is synced. */
   group: WatchGroup | null = null;
-  /** The exclusive end of the range; null: no end. */
-  readonly end: KeyString | null;
+  /** The exclusive end of the range, or NO_END. */
+  readonly end: KeyString;
 
   /**
    * @param next the first revision that the watch has not received. May be too low while the watch
@@ -63,7 +63,7 @@ export class HubWatch implements Watch {
     readonly listener: WatchListener,
     public next: number,
   ) {
-    this.end = endOf(request.key, request.rangeEnd);
+    this.end = endOf(request.key, request.rangeEnd) ?? NO_END;
   }
 
   get syncedRevision(): number {
@@ -92,7 +92,7 @@ export class HubWatch implements Watch {
   /** Whether the watch receives such a change. */
   matches(key: KeyString, isDelete: boolean): boolean {
     if (isDelete ? this.request.noDelete : this.request.noPut) return false;
-    return key >= this.request.key && (this.end === null || key < this.end);
+    return key >= this.request.key && key < this.end;
   }
 }
 
@@ -149,15 +149,11 @@ export class SharedEvent implements KeyChange {
     // the result would then depend on earlier calls.
     if (!this.log.reachesBefore(this.change.revision)) return this.encoded(false);
     if (this.#withPrevKv === null) {
-      this.#withPrevKv = this.#encodeWithPrevKv();
+      const prevKv = this.log.before(this.change.key, this.change.revision);
+      this.#withPrevKv = prevKv === null ? this.encoded(false) : this.#encode(prevKv);
       this.onGrown(this.#withPrevKv.length);
     }
     return this.#withPrevKv;
-  }
-
-  #encodeWithPrevKv(): Buffer {
-    const prevKv = this.log.before(this.change.key, this.change.revision);
-    return prevKv === null ? this.encoded(false) : this.#encode(prevKv);
   }
 
   #encode(prevKv: Buffer | null): Buffer {
@@ -177,7 +173,7 @@ export function hasLargePrevKvs(events: readonly SharedEvent[]): boolean {
 }
 
 /** The events of complete revisions that one watch receives. */
-export interface Slice {
+export interface EventBatch {
   readonly events: readonly SharedEvent[];
   /** The last revision that is covered. */
   readonly through: number;
@@ -202,14 +198,11 @@ interface Revision {
  */
 export class RecentEvents {
   readonly #revisions = new SeededMap<number, Revision>();
-  #bytes = 0;
+  /** The estimated memory of the cached events. */
+  bytes = 0;
 
   /** @param maxChanges a revision with more changes is large */
   constructor(private readonly maxChanges: number) {}
-
-  get bytes(): number {
-    return this.#bytes;
-  }
 
   has(revision: number): boolean {
     return this.#revisions.has(revision);
@@ -226,7 +219,7 @@ export class RecentEvents {
     const onGrown = (bytes: number): void => {
       read.bytes += bytes;
       if (!read.isKept) return;
-      this.#bytes += bytes;
+      this.bytes += bytes;
       this.#makeRoom();
     };
     const events = this.read(log, revision, onGrown);
@@ -244,7 +237,7 @@ export class RecentEvents {
   clear(): void {
     for (const revision of this.#revisions.values()) revision.isKept = false;
     this.#revisions.clear();
-    this.#bytes = 0;
+    this.bytes = 0;
   }
 
   /** Like `at`, but without the cache. */
@@ -261,16 +254,16 @@ export class RecentEvents {
 
   #keep(revision: number, read: Revision): void {
     this.#revisions.set(revision, read);
-    this.#bytes += read.bytes;
+    this.bytes += read.bytes;
     this.#makeRoom();
   }
 
   #makeRoom(): void {
     for (const [oldest, dropped] of this.#revisions) {
-      if (this.#bytes <= RECENT_BYTES) break;
+      if (this.bytes <= RECENT_BYTES) break;
       this.#revisions.delete(oldest);
       dropped.isKept = false;
-      this.#bytes -= dropped.bytes;
+      this.bytes -= dropped.bytes;
     }
   }
 }

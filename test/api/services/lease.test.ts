@@ -82,7 +82,7 @@ function scriptedStream() {
   const renewals: Done<LeaseRenewed>[] = [];
   const stream = new FakeStream();
   const fake = new FakeMember();
-  fake.leaseKeepAlive = () => promised((done) => void renewals.push(done));
+  fake.leases.keepAlive = () => promised((done) => void renewals.push(done));
   const listener = keepAliveStream(
     fake,
     new ResponseEncoder(fake),

@@ -36,7 +36,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
   });
   const { member, clock } = await (await memberHome(t, [1n, 2n, 3n])).start(transport);
   await until('it leads', () => member.status().role === 'leader');
-  for (const id of [1n, 2n]) await member.leaseGrant(30, id);
+  for (const id of [1n, 2n]) await member.leases.grant(30, id);
 
   const { tables } = clientServices(member, silentLogger, { clock });
   const { channel } = memoryChannel(tables, clock, 1024 * 1024);

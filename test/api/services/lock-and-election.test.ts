@@ -52,7 +52,7 @@ async function start(t: TestContext) {
       .join(' ');
   const queued = (keys: string) =>
     until(`the queue is ${keys}`, async () => (await queue()) === keys);
-  for (const id of [1n, 2n, 3n]) await member.leaseGrant(3600, id);
+  for (const id of [1n, 2n, 3n]) await member.leases.grant(3600, id);
   assert.equal(await lock(1n), 'q/1');
   return { member, channel, call, lock, lockElsewhere, unlock, queue, queued };
 }
@@ -60,11 +60,11 @@ async function start(t: TestContext) {
 test('the key of a lock names its lease. Without one it gets a lease of 60 seconds', async (t) => {
   const { member, call, lock } = await start(t);
   assert.equal(await lock(1n), 'q/1', 'its owner gets it again');
-  await member.leaseGrant(3600, -17n);
+  await member.leases.grant(3600, -17n);
   assert.equal(String((await call(LockService.Lock, { lease: -17n })).key), '/-11');
   const { key } = await call(LockService.Lock, { name: 'other' });
   const lease = BigInt(String(key).replace('other/', '0x'));
-  assert.equal((await member.leaseTimeToLive(lease, false)).grantedTtlSeconds, 60);
+  assert.equal((await member.leases.timeToLive(lease, false)).grantedTtlSeconds, 60);
 });
 
 test('waiting calls get the lock in order, also after a compaction', async (t) => {
@@ -76,7 +76,7 @@ test('waiting calls get the lock in order, also after a compaction', async (t) =
   await call(KVService.Compact, { revision: (await put(member, 'x')).revision });
   await unlock('q/1');
   assert.equal((await second).header?.revision, 6, 'the revision at which its turn was seen');
-  await member.leaseRevoke(2n);
+  await member.leases.revoke(2n);
   assert.equal(await third, 7);
 });
 
@@ -163,7 +163,7 @@ test('a call whose lease was revoked does not get the lock', async (t) => {
     unknown('election: not leader'),
   );
   await queued('q/1 q/2 q/3');
-  for (const id of [2n, 3n]) await member.leaseRevoke(id);
+  for (const id of [2n, 3n]) await member.leases.revoke(id);
   await Promise.all([unlock('q/1'), lost, unseated]);
 });
 
@@ -204,7 +204,7 @@ test('the oldest candidate leads, proclaims values and resigns, and Observe repo
   await assert.rejects(call(Proclaim, { leader }), unknown('election: not leader'));
   await call(Resign, { leader });
   assert.equal(await queue(), 'q/2', 'resigning twice resigns for nobody else');
-  await member.leaseRevoke(2n);
+  await member.leases.revoke(2n);
   await campaign(3n, 'three');
   await observed('8 q/3 three');
   assert.equal(heard.length, 4);

@@ -155,7 +155,7 @@ test('a compaction beyond the revision ends the stream with an error', async (t)
   const { status } = await stream(services, ALL, async (count) => {
     if (count > 1) return;
     await put(member, 'k', Buffer.from('new'));
-    await member.compact(CompactionRequest.encode({ revision: member.revision }));
+    await member.maintenance.compact(CompactionRequest.encode({ revision: member.revision }));
   });
   assert.equal(status?.message, 'etcdserver: mvcc: required revision has been compacted');
 });

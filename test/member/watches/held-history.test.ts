@@ -44,7 +44,7 @@ async function compactedDuringDeletion(t: TestContext, laterPuts: number) {
   await until('the watch is slow', () => Member.inspect(member).watches.slowCount === 1);
   for (let i = 0; i < laterPuts; i++) await put(member, 'k', VALUE);
   const { revision } = member;
-  await member.compact(CompactionRequest.encode({ revision }));
+  await member.maintenance.compact(CompactionRequest.encode({ revision }));
   const read = (responses: number) => {
     reader.responses = responses;
     watch.resume();

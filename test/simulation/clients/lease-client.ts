@@ -29,13 +29,13 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
     );
   const renew = async (member: Member): Promise<void> => {
     const receivedMs = scheduler.nowMs;
-    const { ttlSeconds } = await member.leaseKeepAlive(id);
+    const { ttlSeconds } = await member.leases.keepAlive(id);
     sim.count('answered: renewal');
     if (ttlSeconds > 0) oracle.onRenewed(id, receivedMs);
     else assertGone();
   };
   const query = async (member: Member): Promise<void> => {
-    const { ttlSeconds, grantedTtlSeconds } = await member.leaseTimeToLive(id, true);
+    const { ttlSeconds, grantedTtlSeconds } = await member.leases.timeToLive(id, true);
     if (ttlSeconds === -1) assertGone();
     // A new leader extends leases by an election timeout.
     assertInvariant(
@@ -47,13 +47,13 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
   const attach = (member: Member) =>
     oracle.write(member, 'put', PutRequest.encode({ key: `l${random.below(6)}`, lease: id }));
   const revoke = async (member: Member): Promise<void> => {
-    await member.leaseRevoke(id).catch((error: unknown) => {
+    await member.leases.revoke(id).catch((error: unknown) => {
       if (!(error instanceof KvError)) throw error;
     });
     assertGone();
   };
 
-  const granted = await ask((member) => member.leaseGrant(random.between(1, 3), id));
+  const granted = await ask((member) => member.leases.grant(random.between(1, 3), id));
   if (granted === null) return;
   // A part of the TTL. After long pauses, renewals find checkpoints.
   const maxPause = random.pick([0.3, 0.3, 0.8]);

@@ -18,7 +18,7 @@ export const DEPLOYS = {
   async 'mass stop'(world, random) {
     if (world.wanted.length < MAX_SCALE) world.add(random.between(4, MAX_SCALE), 300);
     if (!(await untilReady(world))) return;
-    const isLearner = ({ serving }: Replica) => Number(serving?.membership.isLearner === true);
+    const isLearner = ({ serving }: Replica) => Number(serving?.status().isLearner === true);
     const learnersFirst = random.shuffle(world.wanted).sort((a, b) => isLearner(b) - isLearner(a));
     await retire(world, learnersFirst.slice(world.enoughReplicas));
   },

@@ -90,7 +90,9 @@ export const FAULTS = {
     if (!leader || voters.length === 0) return;
     const isVoter = ({ process }: Replica): boolean => voters.includes(process?.id ?? 0n);
     cut(strike, (from, to) => isVoter(from) && !isVoter(to));
-    void request(world, leader, (member) => member.transferLeadership(random.pick(voters)));
+    void request(world, leader, (member) =>
+      member.membership.transferLeadership(random.pick(voters)),
+    );
   },
   'hidden addresses'(strike) {
     const { hiddenUrls } = strike.target;

@@ -136,7 +136,7 @@ export class Ledger {
     const member = replica.isReady ? replica.serving : null;
     let state = '';
     const asked = request(this.world, replica, async (serving) => {
-      ({ state } = judge(await serving.describeMembers()));
+      ({ state } = judge(await serving.reporter.describeMembers()));
     });
     const answers = Promise.all([this.read(replica), asked]);
     const [keys] = (await Promise.race([answers, this.world.sleep(1_000)])) ?? [];

@@ -45,7 +45,7 @@ test('the simulator detects clones that look for a cluster among their former pe
   assertDetected('separate environments', 'clone for staging', {
     mutatePorts: mutateDiscovery(({ discover }, replica) => ({
       async discover() {
-        const listed = replica.process?.member?.peersAndSelf() ?? [];
+        const listed = replica.process?.member?.knownMembers.list() ?? [];
         return [...(await discover()), ...listed.flatMap(({ peerURLs }) => peerURLs)];
       },
     })),

@@ -58,7 +58,7 @@ const mutations: readonly Mutation[] = [
     name: 'a voter that stops without a hand-over',
     violates: 'live majority',
     profile: { replicas: 5, deploys: ['blue and green'] },
-    mutate: (member) => (member.handOver = async () => undefined),
+    mutate: (member) => (member.selfManagement.handOver = async () => undefined),
   },
   {
     name: 'a leader that takes silent members for alive',
@@ -179,7 +179,7 @@ test('the simulator detects a leader that gives votes to learners whose disks ha
     const replicas = world.add(5);
     await world.until('readiness', () => replicas.every(({ isReady }) => isReady));
     await world.pass(1_000);
-    const learners = replicas.filter(({ serving }) => serving?.membership.isLearner);
+    const learners = replicas.filter(({ serving }) => serving?.status().isLearner);
     for (const { diskHang } of learners) diskHang.set(true);
     await world.pass(1_000);
     setVoters(world, world.leader!, 5);

@@ -77,7 +77,7 @@ function healthCheckOf(world: World): (asked: Replica) => void {
     if (stuckTimeouts++ < STUCK_TIMEOUTS) return;
     const before = committed;
     void request(world, asked, async (member) => {
-      const health = await member.recentHealth();
+      const health = await member.reporter.recentHealth();
       world.count('outage: asked for the health without commits');
       assertInvariant(
         health === undefined || health.tolerance < 0 || commits() !== before,

@@ -144,7 +144,7 @@ export class Replica extends Machine {
   /** As `raftkv repair`, after its checks. */
   repair(): void {
     this.process!.isRepairDue = true;
-    this.serving!.stopForRepair();
+    this.serving!.repair.restart();
   }
 
   /** Gives the machine another address while its process runs, as DHCP does. */
@@ -358,7 +358,7 @@ export class Replica extends Machine {
     process.connections = connections;
     network.attach(connections.endpoint, process, null);
     resources.add(() => {
-      process.hasLeft = process.member?.hasLeft ?? false;
+      process.hasLeft = process.member?.selfManagement.hasLeft ?? false;
       this.#endMember('kill');
     });
     return {

@@ -72,7 +72,7 @@ const MISTAKES = {
     FAULTS.isolation({ world, random, target, holdMs: random.real(1_000, 2_000) });
     await world.pass(700);
     void request(world, target, async (member) => {
-      if ((await member.planRepair()).refusal !== '' || member.isStopped) return;
+      if ((await member.repair.plan()).refusal !== '' || member.isStopped) return;
       ledger.onMistake();
       target.repair();
     });

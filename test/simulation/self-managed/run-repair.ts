@@ -133,7 +133,7 @@ async function runOperator(world: World, latest: () => Cluster): Promise<void> {
     repairing = undefined;
     const replica = random.pick(world.replicas);
     void request(world, replica, async (member) => {
-      const { refusal } = await member.planRepair();
+      const { refusal } = await member.repair.plan();
       const isWanted = world.phase === 'faults' || !latest().hasMajority();
       if (refusal !== '' || repairing || replica.process?.cluster !== latest() || !isWanted) return;
       repairing = replica;

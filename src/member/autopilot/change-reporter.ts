@@ -2,17 +2,7 @@ import { type Command, CommandKind } from '../../kv/commands.js';
 import { decodeMemberChange, type MemberRecord } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
 import type { MemberContext } from '../context.js';
-
-/** A membership change that a self-managed cluster has made automatically. */
-export interface MembershipChange {
-  /** A replica joins as a learner. `promote` gives it a vote, and `demote` takes the vote away. */
-  readonly kind: 'add' | 'promote' | 'demote' | 'remove';
-  readonly memberId: bigint;
-  /** Empty until the member has started for the first time. */
-  readonly name: string;
-  /** A human-readable reason, such as `a voter stops`. */
-  readonly reason: string;
-}
+import type { MembershipChange } from '../environment.js';
 
 const MESSAGES = {
   add: 'added a learner',
@@ -59,7 +49,8 @@ export class ChangeReporter {
     if (voters === this.#voters || selfManagement === undefined) return;
     this.#voters = voters;
     const fields = { voters, option: selfManagement.voters };
-    if (voters === fields.option) logger.info({ voters }, 'the cluster has a number of voters');
+    if (voters === fields.option)
+      logger.info({ voters }, 'the number of voters of the cluster is set');
     else logger.warn(fields, 'the number of voters of the cluster differs from --voters');
   }
 }

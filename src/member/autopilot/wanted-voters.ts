@@ -1,7 +1,7 @@
-import { hasAnyOf, type MemberRecord } from '../../kv/members.js';
+import { hasAnyPeerUrl, isVoter, type MemberRecord } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
 import { failureDomainOf, hostOf, majorityOf, toleranceOf } from '../../lib/voters.js';
-import { MAX_MANAGED_LEARNERS } from './reconfiguration.js';
+import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 
 /*
  * The rules of a self-managed cluster. They use no clock, disk or network. docs/decisions/0033
@@ -19,7 +19,7 @@ const REMOVE_TEMPORARY_AFTER = 30;
 const REMOVE_PERSISTENT_AFTER = 600;
 
 /** A member as the leader sees it. */
-export interface MemberHealth extends MemberRecord {
+export interface ObservedMember extends MemberRecord {
   readonly isLeader: boolean;
   /** The member stores new entries. A learner must also have started and have intact data. */
   readonly isHealthy: boolean;
@@ -30,7 +30,7 @@ export interface MemberHealth extends MemberRecord {
 }
 
 /** For callers other than the leader, which do not know who is healthy. */
-export function assumeHealthy(member: MemberRecord, isLeader: boolean): MemberHealth {
+export function assumeHealthy(member: MemberRecord, isLeader: boolean): ObservedMember {
   return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
 }
 
@@ -43,37 +43,42 @@ export interface VoterSettings {
 
 /** The voters that the cluster should have now. Empty if all members are leaving. */
 export function wantedVoters(
-  members: readonly MemberHealth[],
+  members: readonly ObservedMember[],
   settings: VoterSettings,
-): MemberHealth[] {
-  const present = members.filter(({ isLearner }) => !isLearner);
+): ObservedMember[] {
+  const present = members.filter(isVoter);
   const best = bestVoters(members, settings);
   // If a zone with a majority fails, the cluster stays down even when all other zones are back.
   const concentratesVotes =
     settings.knowsZones && best.length > 1 && hasZoneMajority(best) && !hasZoneMajority(present);
-  return concentratesVotes && mustWait(members, best, ZONE_MAJORITY_AFTER) ? present : best;
+  if (concentratesVotes && mustWait(members, best, ZONE_MAJORITY_AFTER)) return present;
+  return best;
 }
 
 /** Prefers healthy members, and spreads the votes over zones and hosts. */
 function bestVoters(
-  members: readonly MemberHealth[],
+  members: readonly ObservedMember[],
   { voters, knowsZones }: VoterSettings,
-): MemberHealth[] {
+): ObservedMember[] {
   const candidates = members.filter(isCandidate);
   const healthy = candidates.filter(isHealthy).length;
-  const limit = Math.min(voters, candidates.length, 2 * healthy - 1);
+  // The healthy voters must form a majority.
+  const maxVoters = Math.min(voters, candidates.length, 2 * healthy - 1);
+  // Manually managed voters keep their votes.
   const wanted = candidates.filter(({ management }) => !management);
-  const costOf = (member: MemberHealth) => {
-    const near = wanted.filter(
-      (other) => knowsZones && failureDomainOf(other) === failureDomainOf(member),
-    );
-    const onHost = near.filter((other) => hostOf(other) === hostOf(member));
-    const fitness = [!member.isHealthy, isStopping(member)];
-    return [...fitness, near.length, onHost.length, member.isLearner, !member.isLeader];
+  /** The drawbacks of giving the next vote to `member`, starting with the most serious one. */
+  const listDrawbacks = (member: ObservedMember) => {
+    const inZone = knowsZones
+      ? wanted.filter((other) => failureDomainOf(other) === failureDomainOf(member))
+      : [];
+    const onHost = inZone.filter((other) => hostOf(other) === hostOf(member));
+    const { isHealthy, isLearner, isLeader } = member;
+    return [!isHealthy, isStopping(member), inZone.length, onHost.length, isLearner, !isLeader];
   };
-  while (wanted.length % 2 === 0 || wanted.length + 2 <= limit) {
+  // The number of voters should be odd, so an odd number grows only if there is room for two more.
+  while (wanted.length % 2 === 0 || wanted.length + 2 <= maxVoters) {
     const others = candidates.filter((member) => !wanted.includes(member));
-    const best = cheapest(others, costOf);
+    const [best] = others.sort((a, b) => compareLists(listDrawbacks(a), listDrawbacks(b)));
     if (best === undefined) break;
     wanted.push(best);
   }
@@ -81,8 +86,8 @@ function bestVoters(
 }
 
 /** Whether the leader should go from the present voters to `wanted` now. */
-export function isChangeDue(members: readonly MemberHealth[], wanted: MemberHealth[]): boolean {
-  const voters = members.filter(({ isLearner }) => !isLearner);
+export function isChangeDue(members: readonly ObservedMember[], wanted: ObservedMember[]): boolean {
+  const voters = members.filter(isVoter);
   const canCommit = toleranceOf([voters, wanted], isHealthy) >= 0;
   const isChange = movedVotes(members, wanted).length > 0;
   return isChange && canCommit && !mustWait(members, wanted, REPLACE_AFTER);
@@ -90,28 +95,28 @@ export function isChangeDue(members: readonly MemberHealth[], wanted: MemberHeal
 
 /** Whether a voter that would lose its vote failed less than `limit` ago, and so may return. */
 function mustWait(
-  members: readonly MemberHealth[],
-  wanted: readonly MemberHealth[],
+  members: readonly ObservedMember[],
+  wanted: readonly ObservedMember[],
   limit: number,
 ): boolean {
-  const voters = members.filter(({ isLearner }) => !isLearner);
+  const voters = members.filter(isVoter);
   // A voter that is about to stop cannot wait for a failed voter to return.
   if (voters.some(isStopping)) return false;
-  const mayReturn = (voter: MemberHealth) =>
+  const mayReturn = (voter: ObservedMember) =>
     !voter.isHealthy && voter.unhealthyFor < limit && !hasReturned(voter, members);
   return voters.some((voter) => !wanted.includes(voter) && mayReturn(voter));
 }
 
-function hasZoneMajority(voters: readonly MemberHealth[]): boolean {
+function hasZoneMajority(voters: readonly ObservedMember[]): boolean {
   const zones = [...groupBy(voters, failureDomainOf).values()];
   return zones.some((zone) => zone.length >= majorityOf(voters.length));
 }
 
 /** The members that get or lose a vote on the way to `wanted`. */
 export function movedVotes(
-  members: readonly MemberHealth[],
-  wanted: readonly MemberHealth[],
-): MemberHealth[] {
+  members: readonly ObservedMember[],
+  wanted: readonly ObservedMember[],
+): ObservedMember[] {
   const promoted = members.filter((member) => member.isLearner && wanted.includes(member));
   const demoted = members.filter((member) => !member.isLearner && !wanted.includes(member));
   return [...promoted, ...demoted];
@@ -119,8 +124,8 @@ export function movedVotes(
 
 /** The reason to remove `member` now, or null if it should stay. */
 export function removalReason(
-  member: MemberHealth,
-  members: readonly MemberHealth[],
+  member: ObservedMember,
+  members: readonly ObservedMember[],
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
@@ -134,8 +139,8 @@ export function removalReason(
   if (isLeaving(member)) return 'it has left';
   if (hasReturned(member, members)) return 'a new member has its name and address';
   const learners = members.filter((other) => other.isLearner && other.management);
-  const isInTheWay = silentFor >= REPLACE_AFTER && learners.length >= MAX_MANAGED_LEARNERS;
-  return isInTheWay ? 'it does not answer, and no further replica could join' : null;
+  const blocksJoining = silentFor >= REPLACE_AFTER && learners.length >= MAX_MANAGED_LEARNERS;
+  return blocksJoining ? 'it does not answer, and the cluster is at its learner limit' : null;
 }
 
 export function isStopping({ management }: MemberRecord): boolean {
@@ -143,7 +148,7 @@ export function isStopping({ management }: MemberRecord): boolean {
 }
 
 /** A voter that is down stays a candidate. A manually managed member keeps its role. */
-function isCandidate(member: MemberHealth): boolean {
+function isCandidate(member: ObservedMember): boolean {
   if (!member.isLearner) return !isLeaving(member);
   return member.management !== undefined && member.isHealthy && !isStopping(member);
 }
@@ -157,23 +162,20 @@ function isLeaving(member: MemberRecord): boolean {
  * Whether the member's replica has rejoined with a new id. The name must match too, because the
  * address may have been reused.
  */
-function hasReturned({ name, peerURLs }: MemberHealth, members: readonly MemberHealth[]): boolean {
+function hasReturned(
+  { name, peerURLs }: ObservedMember,
+  members: readonly ObservedMember[],
+): boolean {
   const namesakes = members.filter((other) => other.isHealthy && other.name === name);
-  return name !== '' && hasAnyOf(namesakes, peerURLs);
+  return name !== '' && hasAnyPeerUrl(namesakes, peerURLs);
 }
 
-function isHealthy(member: MemberHealth): boolean {
+function isHealthy(member: ObservedMember): boolean {
   return member.isHealthy;
 }
 
-/** The first member with the lowest costs. The first cost that differs decides. */
-function cheapest(
-  members: readonly MemberHealth[],
-  costOf: (member: MemberHealth) => readonly (number | boolean)[],
-): MemberHealth | undefined {
-  return members.toSorted((a, b) => {
-    const others = costOf(b);
-    const differences = costOf(a).map((cost, at) => Number(cost) - Number(others[at]));
-    return differences.find((difference) => difference !== 0) ?? 0;
-  })[0];
+/** The first element that differs decides. False comes before true. */
+function compareLists(a: readonly (number | boolean)[], b: typeof a): number {
+  const place = a.findIndex((element, at) => element !== b[at]);
+  return place < 0 ? 0 : Number(a[place]) - Number(b[place]);
 }

@@ -1,13 +1,13 @@
-import { changedMembers, type MemberChange } from '../../kv/members.js';
+import { changedMembers, isVoter, type MemberChange } from '../../kv/members.js';
 import { hasQuorum, type RaftNode } from '../../raft/node.js';
 import { isOutdated } from '../command-version.js';
 import type { MemberContext } from '../context.js';
-import type { ReconfigurationQueue } from './reconfiguration.js';
-import { voterSettingsOf } from './voter-count.js';
+import type { ReconfigurationQueue } from '../membership/reconfiguration.js';
+import { currentVoterSettings } from './voter-count.js';
 import {
   isChangeDue,
   isStopping,
-  type MemberHealth,
+  type ObservedMember,
   movedVotes,
   removalReason,
   wantedVoters,
@@ -52,7 +52,7 @@ export class Autopilot {
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
     );
-    return wantedVoters(members, voterSettingsOf(this.context)).some((one) => one.isLearner);
+    return wantedVoters(members, currentVoterSettings(this.context)).some((one) => one.isLearner);
   }
 
   /** Whether votes are about to move. Call this only on the leader. */
@@ -74,7 +74,10 @@ export class Autopilot {
     if (!this.queue.canAppend) return true;
     const wanted = this.#dueVoters(members);
     if (wanted) {
-      if (this.#haveProvedHealth(wanted)) this.#append(changeTo(wanted, members));
+      if (this.#haveProvedHealth(wanted)) {
+        const voters = wanted.map(({ id }) => id);
+        this.#append({ kind: 'moveVotes', voters, reason: explainMove(wanted, members) });
+      }
       return true;
     }
     this.#probe = null;
@@ -87,14 +90,14 @@ export class Autopilot {
     return false;
   }
 
-  #dueVoters(members: readonly MemberHealth[]): MemberHealth[] | null {
+  #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
     // A 0.3.0 member that becomes leader later would send the joint change to an outdated member,
     // which cannot read it.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
-    const wanted = wantedVoters(members, voterSettingsOf(this.context));
+    const wanted = wantedVoters(members, currentVoterSettings(this.context));
     return isChangeDue(members, wanted) ? wanted : null;
   }
 
@@ -103,7 +106,7 @@ export class Autopilot {
    * entry since the change became due. A member that does not store it soon stops counting as
    * healthy.
    */
-  #haveProvedHealth(wanted: readonly MemberHealth[]): boolean {
+  #haveProvedHealth(wanted: readonly ObservedMember[]): boolean {
     const { consensus } = this.context;
     const { term, log, configuration } = consensus;
     const change = [term, log.configurationIndex, ...wanted.map(({ id }) => id)].join();
@@ -122,7 +125,7 @@ export class Autopilot {
     this.queue.append({ bootId: this.#bootId, sequence: ++this.#sequence, change });
   }
 
-  #observe(): MemberHealth[] {
+  #observe(): ObservedMember[] {
     const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
     const now = clock.now();
     // If this process was suspended, the other members only appear silent, so start watching again.
@@ -152,16 +155,14 @@ export class Autopilot {
   }
 }
 
-function changeTo(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): MemberChange {
-  const reason = reasonOf(wanted, members);
-  return { kind: 'moveVotes', voters: wanted.map(({ id }) => id), reason };
-}
-
-function reasonOf(wanted: readonly MemberHealth[], members: readonly MemberHealth[]): string {
-  const demoted = movedVotes(members, wanted).filter(({ isLearner }) => !isLearner);
+function explainMove(
+  wanted: readonly ObservedMember[],
+  members: readonly ObservedMember[],
+): string {
+  const demoted = movedVotes(members, wanted).filter(isVoter);
   if (demoted.some(isStopping)) return 'a voter stops';
   if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
-  const { length } = members.filter(({ isLearner }) => !isLearner);
+  const { length } = members.filter(isVoter);
   if (length !== wanted.length) return `the cluster has ${length} of ${wanted.length} voters`;
   return 'the voters are spread over more zones or hosts';
 }

@@ -1,15 +1,14 @@
 import type { MemberRecord } from '../../kv/members.js';
-import { asError } from '../../lib/errors.js';
 import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
 import { hasQuorum, hasVote, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
-import type { MemberStatus } from '../../rpc/generated/raftkv.status.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
-import type { MembershipApi } from '../api.js';
+import { type Membership, transferToBest } from '../membership/membership.js';
+import type { StatusReporter } from '../status/cluster-status.js';
 import type { MemberContext } from '../context.js';
 import type { SelfManagementOptions } from '../options.js';
-import { voterSettingsOf } from './voter-count.js';
-import { assumeHealthy, isStopping, movedVotes, wantedVoters } from './wanted-voters.js';
+import { currentVoterSettings } from './voter-count.js';
+import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
  * A member with a persistent directory stops without a hand-over when the leader has changed
@@ -29,30 +28,23 @@ const HAND_OVER_POLL_MS = 20;
  * learner that has applied the announcement of its stop will not get a vote.
  */
 export class SelfManagement {
-  #isAwaitingVote: boolean;
+  /** See `MemberApi.isAwaitingVote`. */
+  isAwaitingVote: boolean;
+  /** Whether `handOver` has ended and confirmed that the cluster does not need this member. */
+  hasLeft = false;
+  #handedOver: Promise<void> | null = null;
   #isStopping = false;
   #staysMember = false;
   #isAnnouncing = false;
-  #hasLeft = false;
 
   constructor(
     private readonly context: MemberContext,
     private readonly node: Pick<RaftNode, 'transferLeadership'>,
     private readonly transport: Transport,
-    private readonly membership: MembershipApi,
-    private readonly statusOf: (peer: bigint) => Promise<MemberStatus | undefined>,
+    private readonly membership: Membership,
+    private readonly reporter: Pick<StatusReporter, 'ask'>,
   ) {
-    this.#isAwaitingVote = context.selfManagement !== undefined;
-  }
-
-  /** See `MemberApi.isAwaitingVote`. */
-  get isAwaitingVote(): boolean {
-    return this.#isAwaitingVote;
-  }
-
-  /** See `Member.hasLeft`. */
-  get hasLeft(): boolean {
-    return this.#hasLeft;
+    this.isAwaitingVote = context.selfManagement !== undefined;
   }
 
   /**
@@ -63,28 +55,31 @@ export class SelfManagement {
     const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
     while (!consensus.isStopped && (selfManagement || this.#own?.management)) {
       await this.#announce();
-      if (this.#isAwaitingVote) this.#isAwaitingVote = await this.#isDueVote();
+      if (this.isAwaitingVote) this.isAwaitingVote = await this.#mayGetVote();
       await clock.sleep(heartbeatIntervalMs);
     }
   }
 
-  /** See `Member.handOver`. */
-  async handOver(staysMember: boolean): Promise<void> {
-    const { selfManagement, consensus, logger, kv } = this.context;
+  /**
+   * Call this before `Member.stop`. Transfers the leadership and, in a self-managed cluster, also
+   * gives up the vote. The member keeps serving during and after the hand-over. With
+   * `leavesOnStop`, the leader removes it when it has stopped. Never rejects, and gives up after
+   * MAX_HAND_OVER_MS. Later calls wait for the first.
+   *
+   * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
+   *   member still gives up its vote, but the leader keeps it as a learner
+   */
+  handOver(staysMember = false): Promise<void> {
+    return (this.#handedOver ??= this.#handOver(staysMember));
+  }
+
+  async #handOver(staysMember: boolean): Promise<void> {
+    const { selfManagement, kv } = this.context;
     this.#isStopping = true;
     this.#staysMember = staysMember;
     if (selfManagement && this.#own) await this.#waitForAutopilot(selfManagement);
-    if (consensus.isStopped || !consensus.isLeader) return;
-    const successor = consensus.bestSuccessor((voter) => {
-      const member = kv().member(voter);
-      return member === undefined || !isStopping(member);
-    });
-    // With a transfer, the next leader takes over within a round trip, not an election timeout.
-    try {
-      if (successor !== null) await this.node.transferLeadership(successor);
-    } catch (thrown) {
-      logger.warn({ err: asError(thrown) }, 'failed to transfer the leadership');
-    }
+    const isStaying = (voter: bigint) => !kv().member(voter)?.management?.isStopping;
+    await transferToBest(this.context, this.node, isStaying);
   }
 
   get #own(): MemberRecord | undefined {
@@ -114,21 +109,21 @@ export class SelfManagement {
     this.#isAnnouncing = true;
     try {
       await this.membership.change({ kind: 'announce', id, management: this.#announcement });
-    } catch (thrown) {
-      logger.debug({ err: asError(thrown) }, 'announcement failed, trying again');
+    } catch (err) {
+      logger.debug({ err }, 'announcement failed, trying again');
     } finally {
       this.#isAnnouncing = false;
     }
   }
 
   /** Whether this member is still waiting to be promoted. Also true while the answer is unknown. */
-  async #isDueVote(): Promise<boolean> {
+  async #mayGetVote(): Promise<boolean> {
     const { consensus } = this.context;
     if (!this.#own) return false;
     if (!this.#isAnnounced) return true;
     if (!this.#own.isLearner) return false;
     const leader =
-      consensus.leaderId === null ? undefined : await this.statusOf(consensus.leaderId);
+      consensus.leaderId === null ? undefined : await this.reporter.ask(consensus.leaderId);
     return leader?.role !== 'leader' || leader.hasVacancy;
   }
 
@@ -140,11 +135,15 @@ export class SelfManagement {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
     const deadline = clock.now() + MAX_HAND_OVER_MS;
     const timeoutMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
-    let [change, unchangedSince] = [0, clock.now()];
+    let configurationIndex = 0;
+    let unchangedSince = clock.now();
     while (!consensus.isStopped && !this.#hasHandedOver()) {
-      const [now, current] = [clock.now(), consensus.log.configurationIndex];
+      const now = clock.now();
       const hasLeader = consensus.hasActiveLeader();
-      if (!hasLeader || current !== change) [change, unchangedSince] = [current, now];
+      if (!hasLeader || consensus.log.configurationIndex !== configurationIndex) {
+        configurationIndex = consensus.log.configurationIndex;
+        unchangedSince = now;
+      }
       const isLate = now >= Math.min(deadline, unchangedSince + timeoutMs);
       if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
         const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
@@ -155,7 +154,7 @@ export class SelfManagement {
       await clock.sleep(HAND_OVER_POLL_MS);
     }
     const isOut = !consensus.isStopped && !consensus.isVoter;
-    this.#hasLeft = isOut && leavesOnStop && !this.#staysMember;
+    this.hasLeft = isOut && leavesOnStop && !this.#staysMember;
   }
 
   async #isMajorityDown(): Promise<boolean> {
@@ -181,7 +180,7 @@ export class SelfManagement {
     const all = members().map((member) => assumeHealthy(member, member.id === leaderId));
     // A manually managed leader has no autopilot.
     if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
-    const wanted = wantedVoters(all, voterSettingsOf(this.context));
+    const wanted = wantedVoters(all, currentVoterSettings(this.context));
     return wanted.length === 0 || movedVotes(all, wanted).length === 0;
   }
 }

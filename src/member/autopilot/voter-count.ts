@@ -1,0 +1,23 @@
+import type { MemberContext } from '../context.js';
+import type { VoterSettings } from './wanted-voters.js';
+
+/**
+ * How many voters a self-managed cluster should have, and whether its zones are known.
+ *
+ * A cluster has no setting until all its initial members have started and published their options.
+ * Until then this member's option applies, unless the current number of voters shows that the other
+ * members have a different option. That number is off by one while a 0.3.0 leader moves a vote, and
+ * is too low after replicas have left.
+ */
+export function currentVoterSettings({
+  kv,
+  consensus,
+  selfManagement,
+}: MemberContext): VoterSettings {
+  const { voters } = kv().settings;
+  if (voters !== 0) return { voters, knowsZones: true };
+  const present = consensus.configuration.voters.length;
+  const option = selfManagement?.voters ?? present;
+  const othersDisagree = present >= 3 && Math.abs(option - present) > 1;
+  return { voters: othersDisagree ? present : option, knowsZones: false };
+}

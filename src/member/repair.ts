@@ -1,0 +1,148 @@
+import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
+import { formatId } from '../lib/ids.js';
+import { memberIdsOf } from '../raft/messages.js';
+import { hasQuorum, hasVote, type RaftNode } from '../raft/node.js';
+import type { MemberStatus, RepairResponse } from '../rpc/generated/raftkv.status.js';
+import type { MemberContext } from './context.js';
+import { MemberError, stoppedError } from './errors.js';
+import type { StatusReporter } from './status/cluster-status.js';
+
+/** Election timeouts for which a member may be silent after it has announced a repair. */
+const REPAIR_TIMEOUTS = 60;
+
+/** A member stops with this reason to be started again, as the only member of a new cluster. */
+export class RestartForRepair extends MemberError {
+  constructor() {
+    super('MEMBER_STOPPED', 'restarting the member to repair its cluster');
+  }
+}
+
+/** The part of `raftkv repair` that runs in a member, before it restarts as a new cluster. */
+export class Repair {
+  /** A peer that answers and says that this member was removed. Repairs are refused meanwhile. */
+  removalKnownBy: bigint | undefined;
+  /** The clock reading (ms) at which each peer last announced a repair. */
+  readonly #announcedAt = new Map<bigint, number>();
+
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'halt'>,
+    private readonly reporter: Pick<StatusReporter, 'ask' | 'ownRepairs'>,
+    /** Stops the member permanently. */
+    private readonly leave: (reason: MemberError) => void,
+  ) {}
+
+  /**
+   * Describes what repairing the cluster from this member's data would do, or why it is refused.
+   *
+   * @throws MemberError MEMBER_STOPPED
+   */
+  async plan(): Promise<RepairResponse> {
+    const { clusterId, memberId, name, selfManagement, consensus, kv } = this.context;
+    const { configuration } = consensus;
+    const { voters, learners } = configuration;
+    const isAsking = kv().members().length > 0 && !consensus.hasActiveLeader();
+    const peers = isAsking ? [...voters, ...learners].filter((id) => id !== memberId) : [];
+    const answers = await Promise.all(peers.map((id) => this.reporter.ask(id)));
+    if (consensus.isStopped) throw stoppedError();
+    const survivors = new Map<bigint, MemberStatus>();
+    for (const [place, id] of peers.entries())
+      if (answers[place]) survivors.set(id, answers[place]);
+    const listNames = (isListed: (id: bigint) => boolean) =>
+      peers
+        .filter(isListed)
+        .map((id) => this.#formatName(id))
+        .sort();
+    const rival = peers.find((id) => survivors.get(id)?.isRepairing ?? this.#isRestarting(id));
+    return {
+      clusterId,
+      memberId,
+      name,
+      isSelfManaged: selfManagement !== undefined,
+      revision: kv().revision,
+      unappliedEntries: consensus.log.lastIndex - consensus.lastApplied,
+      missing: listNames((id) => !survivors.has(id) && hasVote(configuration, id)),
+      survivors: listNames((id) => survivors.has(id)),
+      outdated: listNames((id) => kv().member(id)?.commandVersion === FIRST_COMMAND_VERSION),
+      betterEndpoints: [],
+      ...this.#judge(survivors, rival),
+    };
+  }
+
+  /**
+   * Like `plan`, but the other members then refuse to repair. Unless the result is a refusal, call
+   * `restart`.
+   *
+   * A member announces its repair before it queries the others. So if two members that can reach
+   * each other both start a repair, at least one learns of the other's repair and refuses.
+   */
+  async announce(): Promise<RepairResponse> {
+    this.reporter.ownRepairs++;
+    const plan = await this.plan();
+    if (plan.refusal !== '') this.reporter.ownRepairs--;
+    return plan;
+  }
+
+  /** Stops the member. Its server starts it again, as the only member of a new cluster. */
+  restart(): void {
+    const { clock, heartbeatIntervalMs } = this.context;
+    this.node.halt();
+    // `leave` disconnects the clients. The caller must first get its response.
+    void clock.sleep(heartbeatIntervalMs).then(() => this.leave(new RestartForRepair()));
+  }
+
+  /** Called when a peer has announced a repair. */
+  onAnnounced(peer: bigint): void {
+    this.#announcedAt.set(peer, this.context.clock.now());
+  }
+
+  #isRestarting(peer: bigint): boolean {
+    const { clock, electionTimeoutMs } = this.context;
+    const announcedAt = this.#announcedAt.get(peer) ?? -Infinity;
+    return clock.now() - announcedAt < REPAIR_TIMEOUTS * electionTimeoutMs;
+  }
+
+  /**
+   * @param survivors the other members that answer
+   * @param rival another member that repairs the cluster
+   */
+  #judge(survivors: ReadonlyMap<bigint, MemberStatus>, rival: bigint | undefined) {
+    const { memberId, name, consensus, kv } = this.context;
+    const { configuration, log } = consensus;
+    if (!memberIdsOf(configuration).includes(memberId) || kv().members().length === 0) {
+      return { refusal: `${name} was removed, or has no usable data; use another member` };
+    }
+    const isLed = [...survivors.values()].some(({ leaderId }) => leaderId !== 0n);
+    if (isLed || consensus.hasActiveLeader()) {
+      return { refusal: 'the cluster has a leader; see `raftkv status`' };
+    }
+    // That peer refuses the connections of this member, so it is not among the survivors.
+    if (this.removalKnownBy !== undefined) {
+      const peer = this.#formatName(this.removalKnownBy);
+      return { refusal: `${peer} knows that ${name} was removed; repair there, or stop ${peer}` };
+    }
+    if (rival !== undefined) {
+      const advice = 'if that fails, try again at one member only';
+      return { refusal: `a repair has also begun at ${this.#formatName(rival)}; ${advice}` };
+    }
+    if (hasQuorum(configuration, (voter) => voter === memberId || survivors.has(voter))) {
+      return { refusal: 'a majority of the voters answers, and can elect a leader' };
+    }
+    // The log that would win an election has all committed entries that the others have (§5.4.1).
+    let best = { id: memberId, term: log.lastTerm, index: log.lastIndex };
+    for (const [id, { lastLogTerm: term, lastLogIndex: index }] of survivors) {
+      const isLater = term > best.term || (term === best.term && index > best.index);
+      if (isLater) best = { id, term, index };
+    }
+    if (best.id === memberId) return { refusal: '' };
+    const better = this.#formatName(best.id);
+    return {
+      refusal: `${better} has later data than ${name}; repair the cluster there, or stop ${better}`,
+      betterEndpoints: kv().member(best.id)?.clientURLs ?? [],
+    };
+  }
+
+  #formatName(id: bigint): string {
+    return this.context.kv().member(id)?.name || formatId(id);
+  }
+}

@@ -1,0 +1,50 @@
+import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
+import type { MemberContext } from '../context.js';
+import { shownName } from './checks.js';
+import type { StatusReporter } from './cluster-status.js';
+import { remedyFor } from './findings.js';
+import { judge } from './verdict.js';
+
+/** Election timeouts without a leader until the first report, and between two reports. */
+const FIRST_REPORT_TIMEOUTS = 5;
+const NEXT_REPORT_TIMEOUTS = 60;
+
+export const LOST_MAJORITY_REMEDY = `To recover, ${remedyFor('NO_MAJORITY')}.`;
+
+/** The names of the voters that do not answer. */
+export function missingVoters(members: readonly DescribedMember[]): string[] {
+  return members
+    .filter(({ isLearner, status }) => !isLearner && status === undefined)
+    .map(shownName);
+}
+
+/**
+ * Reports a lost majority. Only an operator may repair the cluster, because the missing voters may
+ * merely be partitioned and continue without this member.
+ */
+export async function runMajorityCheck(
+  context: MemberContext,
+  reporter: StatusReporter,
+): Promise<void> {
+  const { clock, logger, electionTimeoutMs, heartbeatIntervalMs, consensus } = context;
+  const after = (timeouts: number) => clock.now() + timeouts * electionTimeoutMs;
+  let dueAt = after(FIRST_REPORT_TIMEOUTS);
+  while (!consensus.isStopped) {
+    // If the log is empty, the other members may simply not have started yet.
+    if (consensus.hasActiveLeader() || consensus.log.lastIndex === 0) {
+      reporter.isMajorityLost = false;
+      dueAt = after(FIRST_REPORT_TIMEOUTS);
+    } else if (clock.now() >= dueAt) {
+      const members = await reporter.describeMembers();
+      const missing = missingVoters(members);
+      const isLost = missing.length > 0 && judge(members).summary.code === 'NO_MAJORITY';
+      reporter.isMajorityLost = isLost;
+      if (isLost && !consensus.isStopped) {
+        const fields = { missing, index: consensus.log.lastIndex, remedy: LOST_MAJORITY_REMEDY };
+        logger.error(fields, 'no majority of the voters answers');
+      }
+      dueAt = after(isLost ? NEXT_REPORT_TIMEOUTS : FIRST_REPORT_TIMEOUTS);
+    }
+    await clock.sleep(heartbeatIntervalMs);
+  }
+}
