@@ -1,9 +1,9 @@
 import type { Slice } from '../admission/turn-scheduler.js';
 import { crc32 } from '../lib/crc32.js';
-import { resolveRevision } from './range.js';
 import { keyAfter, type KeyString } from './key.js';
 import type { KeyHistory } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
+import { resolveRevision } from './range.js';
 import { encodeRevision } from './revision-chunks.js';
 import { StepBudget } from './steps.js';
 

@@ -1,5 +1,6 @@
 import { StringMap } from '../lib/seeded-map.js';
 import { StateRecord } from '../rpc/generated/raftkv.store.js';
+import { EMPTY } from '../rpc/message.js';
 import { FIRST_COMMAND_VERSION } from './commands.js';
 import { KEY_BYTES, KeyHistory, KeyIndex } from './key-index.js';
 import { ATTACHED_KEY_BYTES, NO_LEASE } from './lease-table.js';
@@ -13,7 +14,6 @@ import {
 import type { KvStore, KvWrite, Table } from './ports.js';
 import { decodeChunk, RevisionChunks } from './revision-chunks.js';
 import { storedBytes } from './revision-store.js';
-import { EMPTY } from '../rpc/message.js';
 import { decodeKeyValue, type StoredKeyValue } from './wire/key-value.js';
 
 export type { StateRecord };

@@ -246,8 +246,9 @@ export class Lifecycle<Served> {
         await monitor.checkBeforeStart(signal);
         signal.throwIfAborted();
         monitor.setListed();
-        if (settings.initialCorruptCheck && !loaded.isDamaged)
+        if (settings.initialCorruptCheck && !loaded.isDamaged) {
           await loaded.corruption.checkBeforeStart();
+        }
       },
     });
     this.#resources.add(() => member.stop());

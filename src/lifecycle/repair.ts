@@ -1,7 +1,7 @@
 /*
  * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
  * which it is the only member (docs/design/lifecycle.md). This happens before the member starts.
- * `raftkv repair` restarts a member for this purpose, after the checks of `planRepair`.
+ * `raftkv repair` restarts a member for this purpose, after the checks of `Repair.plan`.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';

@@ -3,8 +3,8 @@ import { TurnScheduler } from '../admission/turn-scheduler.js';
 import { COMMAND_VERSION } from '../kv/commands.js';
 import type { MemberRecord } from '../kv/members.js';
 import type { KvStateMachine } from '../kv/state-machine.js';
-import type { Environment } from './environment.js';
 import type { RaftStatus } from '../raft/status.js';
+import type { Environment } from './environment.js';
 import { MemberError, OVERLOADED } from './errors.js';
 import {
   DEFAULT_MAX_LEARNERS,

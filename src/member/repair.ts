@@ -46,8 +46,9 @@ export class Repair {
     const answers = await Promise.all(peers.map((id) => this.reporter.ask(id)));
     if (consensus.isStopped) throw stoppedError();
     const survivors = new Map<bigint, MemberStatus>();
-    for (const [place, id] of peers.entries())
+    for (const [place, id] of peers.entries()) {
       if (answers[place]) survivors.set(id, answers[place]);
+    }
     const listNames = (isListed: (id: bigint) => boolean) =>
       peers
         .filter(isListed)

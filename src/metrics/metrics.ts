@@ -6,10 +6,10 @@ import { CODE_NAMES } from '../api/errors.js';
 import type { MetricsPage } from '../api/http/routes.js';
 import type { ClientRequests } from '../api/interceptors/interceptors.js';
 import type { ScheduledBackups } from '../backup/schedule.js';
+import { AlarmType } from '../kv/alarms.js';
 import type { Histogram, OutcomeHistograms } from '../lib/histogram.js';
 import { formatId } from '../lib/ids.js';
 import { ETCD_VERSION, lowestVersion, VERSION, withoutPatch } from '../lib/version.js';
-import { AlarmType } from '../kv/alarms.js';
 import type { Member } from '../member/member.js';
 import { currentHealth } from '../member/status/health-check.js';
 import { ALARM_NAMES } from '../member/status/own-findings.js';
@@ -232,7 +232,7 @@ function requestMetrics({ admission, meters }: Member): Metrics {
       readIndexes.failed,
     ),
     etcd_server_request_duration_seconds: histogram(
-      'Duration of requests. A request has failed if it was not executed or has an unknown outcome.',
+      'Duration of requests. A request fails if it is not executed or its outcome is unknown.',
       byOutcome(requests, (type) => ({ type })),
     ),
     etcd_server_apply_duration_seconds: histogram(

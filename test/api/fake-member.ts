@@ -7,6 +7,7 @@ import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
 import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
+import { Histogram } from '../../src/lib/histogram.js';
 import {
   type AuthApi,
   type Done,
@@ -18,7 +19,6 @@ import {
   promised,
   type RequestContext,
 } from '../../src/member/api.js';
-import { Histogram } from '../../src/lib/histogram.js';
 import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
 import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import type { ClusterHealth } from '../../src/rpc/generated/raftkv.status.js';

@@ -1,9 +1,9 @@
 // Members whose disks hang in a simulated cluster without writes.
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { currentHealth } from '../../src/member/status/health-check.js';
 import { probes } from '../../src/api/http/probes.js';
 import { silentLogger } from '../../src/lib/logger.js';
+import { currentHealth } from '../../src/member/status/health-check.js';
 import type { Host } from '../simulation/cluster.js';
 import { Deployment, electionTimeoutMs } from './self-managed-cluster.js';
 

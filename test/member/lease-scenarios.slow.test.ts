@@ -407,8 +407,9 @@ suite('leases of a cluster', () => {
       return original(request);
     };
     let answered = 0;
-    for (let count = 0; count < 500; count++)
+    for (let count = 0; count < 500; count++) {
       void member.leases.keepAlive(id).then(() => answered++);
+    }
     await world.sim.until('all answers', () => answered === 500);
     assert.equal(messages, 1);
   });

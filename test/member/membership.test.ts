@@ -3,10 +3,12 @@ import { test } from 'node:test';
 import { memberChangeMessage } from '../../src/kv/members.js';
 import type { MemberChange } from '../../src/member/api.js';
 import { Member } from '../../src/member/member.js';
+import { REMOVED_TEXT } from '../../src/member/membership/membership.js';
 import { MAX_WAITING_CHANGES } from '../../src/member/membership/reconfiguration.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import type { PeerAddress } from '../../src/raft/ports.js';
 import { until } from '../until.js';
+import { Deployment } from './self-managed-cluster.js';
 import { type Started, startLeader } from './support.js';
 
 const voter: MemberChange = { kind: 'add', id: 9n, peerURLs: ['http://h9:1'], isLearner: false };
@@ -110,15 +112,14 @@ test('the last voter cannot be removed, even without the strict reconfig check',
   });
 });
 
-test('a removed member answers its clients, and then stops with MEMBER_REMOVED', async (t) => {
-  const { member, failures } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
-  const remaining = await member.membership.change(removal(1n));
-  assert.deepEqual(
-    remaining.map(({ id }) => id),
-    [2n, 3n],
-  );
-  await until('the member has stopped', () => failures.length > 0);
-  assert.equal((failures[0] as { code?: string } | undefined)?.code, 'MEMBER_REMOVED');
+test('a removed member answers its clients, and then stops', async () => {
+  const { sim, leader, counts } = await Deployment.start(undefined);
+  const member = sim.member(leader);
+  const remaining = await sim.finish('the removal', member.membership.change(removal(leader.id)));
+  assert.equal(remaining.length, 2);
+  assert.equal(member.isStopped, false);
+  await sim.until('the member has stopped', () => member.isStopped);
+  assert.equal(counts.get(`log: ${REMOVED_TEXT}`), 1);
   await assert.rejects(member.membership.change(learner), { code: 'MEMBER_STOPPED' });
 });
 

@@ -1,13 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { MAX_MANAGED_LEARNERS } from '../../src/member/membership/reconfiguration.js';
 import {
   isChangeDue,
   type ObservedMember,
   removalReason,
   wantedVoters,
 } from '../../src/member/autopilot/wanted-voters.js';
+import { MAX_MANAGED_LEARNERS } from '../../src/member/membership/reconfiguration.js';
 
 /**
  * Members from a text such as `a, b silent=5, c learner`. The first one leads. Without further

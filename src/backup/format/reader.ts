@@ -10,11 +10,11 @@ import {
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import {
-  toCheckpoint,
   encodeLeaseKey,
   encodeLeaseRecord,
   LEASE_MEMORY_BYTES,
   NO_LEASE,
+  toCheckpoint,
 } from '../../kv/lease-table.js';
 import { FRESH_STATE, memoryOfKey, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED, OLDER_CHANGE_BYTES } from '../../kv/mvcc.js';

@@ -10,9 +10,9 @@ import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
+import type { MembershipChange } from '../../member/environment.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
-import type { MembershipChange } from '../../member/environment.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
@@ -193,8 +193,9 @@ async function transferLeadership(member: Member, target: string): Promise<void>
   const record = member
     .members()
     .find(({ id, name }) => name === target || formatPaddedId(id) === target);
-  if (record !== undefined || !member.isLeader)
+  if (record !== undefined || !member.isLeader) {
     return member.membership.transferLeadership(record?.id ?? 0n);
+  }
   const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
   throw new MemberError(
     'MEMBER_BAD_TRANSFEREE',

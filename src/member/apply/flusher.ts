@@ -1,7 +1,7 @@
+import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import type { MemberContext } from '../context.js';
 import { MemberError } from '../errors.js';
 import type { DiskSpace } from '../space/disk-space.js';
-import { exponentialBounds, Histogram } from '../../lib/histogram.js';
 import type { Applier } from './applier.js';
 
 const FLUSH_POLL_MS = 100;

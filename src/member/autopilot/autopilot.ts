@@ -7,8 +7,8 @@ import { currentVoterSettings } from './voter-count.js';
 import {
   isChangeDue,
   isStopping,
-  type ObservedMember,
   movedVotes,
+  type ObservedMember,
   removalReason,
   wantedVoters,
 } from './wanted-voters.js';

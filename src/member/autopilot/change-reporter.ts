@@ -49,9 +49,11 @@ export class ChangeReporter {
     if (voters === this.#voters || selfManagement === undefined) return;
     this.#voters = voters;
     const fields = { voters, option: selfManagement.voters };
-    if (voters === fields.option)
+    if (voters === fields.option) {
       logger.info({ voters }, 'the number of voters of the cluster is set');
-    else logger.warn(fields, 'the number of voters of the cluster differs from --voters');
+    } else {
+      logger.warn(fields, 'the number of voters of the cluster differs from --voters');
+    }
   }
 }
 

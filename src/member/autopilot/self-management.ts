@@ -3,10 +3,10 @@ import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
 import { hasQuorum, hasVote, type RaftNode } from '../../raft/node.js';
 import type { Transport } from '../../raft/ports.js';
 import type { Management } from '../../rpc/generated/raftkv.store.js';
-import { type Membership, transferToBest } from '../membership/membership.js';
-import type { StatusReporter } from '../status/cluster-status.js';
 import type { MemberContext } from '../context.js';
+import { type Membership, transferToBest } from '../membership/membership.js';
 import type { SelfManagementOptions } from '../options.js';
+import type { StatusReporter } from '../status/cluster-status.js';
 import { currentVoterSettings } from './voter-count.js';
 import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
 

@@ -1,7 +1,7 @@
 import { AlarmAction, AlarmType } from '../../kv/alarms.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
 import type { Clock } from '../../lib/clock.js';
 import type { Logger } from '../../lib/logger.js';
-import { TRUSTED } from '../../kv/auth/permissions.js';
 import type { Maintenance } from './maintenance.js';
 
 /** How long the cluster reports an automatic restore that no operator acknowledges. */

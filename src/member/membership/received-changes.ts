@@ -3,9 +3,9 @@ import { asKvError } from '../../kv/errors.js';
 import {
   changeText,
   decodeMemberChange,
+  findChangeProblem,
   type MemberChange,
   parseMemberChange,
-  findChangeProblem,
 } from '../../kv/members.js';
 import { type Configuration, type LogEntry, withoutOutgoing } from '../../raft/messages.js';
 import type { MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';

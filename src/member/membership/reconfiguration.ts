@@ -1,12 +1,12 @@
 import { type Command, CommandKind, encodeCommand } from '../../kv/commands.js';
 import {
   changedMembers,
-  isVoter,
   encodeMemberChange,
+  findChangeProblem,
+  isVoter,
   type MemberChange,
   type MemberList,
   type MemberRecord,
-  findChangeProblem,
 } from '../../kv/members.js';
 import { majorityOf } from '../../lib/voters.js';
 import type { Configuration } from '../../raft/messages.js';
@@ -177,8 +177,9 @@ export class ReconfigurationQueue {
     const problem = findChangeProblem(change, membership, maxLearners);
     if (problem) return { case: 'refusal', value: problem };
     // Without a voter nothing could be committed.
-    if (!changedMembers(membership.members, change).some(isVoter))
+    if (!changedMembers(membership.members, change).some(isVoter)) {
       return { case: 'refusal', value: 'MEMBER_NOT_ENOUGH_STARTED' };
+    }
     return { case: 'appended', value: this.append(request) };
   }
 

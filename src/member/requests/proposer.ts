@@ -1,13 +1,13 @@
 import type { Leave } from '../../admission/admission.js';
+import { TRUSTED } from '../../kv/auth/permissions.js';
 import { capabilityRefusal, COMMANDS } from '../../kv/command-table.js';
 import { CommandKind, encodeCommand } from '../../kv/commands.js';
 import type { KvError } from '../../kv/errors.js';
 import type { KvResult } from '../../kv/results.js';
 import type { Write } from '../../kv/txn-cost.js';
 import type { RaftNode } from '../../raft/node.js';
-import type { Done, RequestContext } from '../calls.js';
-import { TRUSTED } from '../../kv/auth/permissions.js';
 import { AS_ROOT, withRevision } from '../auth.js';
+import type { Done, RequestContext } from '../calls.js';
 import type { MemberContext } from '../context.js';
 import type { MemberError } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';

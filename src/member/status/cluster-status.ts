@@ -9,8 +9,8 @@ import type {
   Finding,
   MemberStatus,
 } from '../../rpc/generated/raftkv.status.js';
-import type { Maintenance } from '../maintenance/maintenance.js';
 import type { MemberContext } from '../context.js';
+import type { Maintenance } from '../maintenance/maintenance.js';
 import { toMemberRecords } from '../membership/reconfiguration.js';
 import { checkReports } from './checks.js';
 import { finding } from './findings.js';

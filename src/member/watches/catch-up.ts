@@ -4,11 +4,11 @@ import type { Steps } from '../../kv/steps.js';
 import type { Condition } from '../../lib/condition.js';
 import type { MemberContext } from '../context.js';
 import {
+  type EventBatch,
   hasLargePrevKvs,
   type HubWatch,
   type RecentEvents,
   SharedEvent,
-  type EventBatch,
 } from './watch.js';
 
 /** The maximum number of revisions in one notification, as in etcd. */

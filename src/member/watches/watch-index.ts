@@ -115,8 +115,8 @@ interface Node {
 }
 
 /**
- * An interval tree: finds all groups whose range contains a key. A treap ordered by the start of the
- * ranges, in which each node knows the highest end of its subtree. O(log n) to add and remove,
+ * An interval tree: finds all groups whose range contains a key. A treap ordered by the start of
+ * the ranges, in which each node knows the highest end of its subtree. O(log n) to add and remove,
  * O(log n + found) to visit.
  */
 export class RangeTree {
