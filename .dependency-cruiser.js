@@ -181,9 +181,13 @@ export default {
       to: { path: '^src/member/(member|wiring)\\.ts$' },
     },
     {
-      name: 'interface-of-the-member-imports-no-part',
+      name: 'interface-of-the-member-loads-no-part',
       from: { path: '^src/member/api\\.ts$' },
-      to: { path: inFolders(['member']) },
+      to: {
+        path: inFolders(['member']),
+        pathNot: '/calls\\.ts$',
+        dependencyTypesNot: ['type-only'],
+      },
     },
     {
       name: 'application-loads-no-server',

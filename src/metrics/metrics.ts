@@ -15,7 +15,6 @@ import { currentHealth } from '../member/status/health-check.js';
 import { ALARM_NAMES } from '../member/status/own-findings.js';
 import type { CallMeter, CallMeters } from '../rpc/call-meters.js';
 import type { DiskMeters } from '../storage/leveldb/level-disk.js';
-import type { CertificateInUse } from '../tls/certificate-files.js';
 import type { PeerMeter, PeerMeters } from '../transport/peer-meters.js';
 import {
   counter,
@@ -30,13 +29,21 @@ import {
 /** The backups that a member writes to `--backup-dir`. */
 type Backups = Pick<ScheduledBackups, 'counts' | 'plan'>;
 
+interface Certificate {
+  readonly file: string;
+  readonly subject: string;
+  readonly serial: string;
+  /** In milliseconds since 1970. */
+  readonly expiresAt: number;
+}
+
 /** Where the values come from. They are read at each request for /metrics. */
 export interface MetricsSources {
   readonly member: Member;
   readonly disk: DiskMeters;
   /** Null without `--backup-dir`. */
   readonly backups: Backups | null;
-  readonly certificates: () => Promise<readonly CertificateInUse[]>;
+  readonly certificates: () => Promise<readonly Certificate[]>;
   readonly peers: PeerMeters;
   readonly calls: CallMeters;
   readonly clientRequests: ClientRequests;
@@ -496,7 +503,7 @@ function clientMetrics({
   };
 }
 
-function certificateMetrics(certificates: readonly CertificateInUse[]): Metrics {
+function certificateMetrics(certificates: readonly Certificate[]): Metrics {
   return {
     raftkv_certificate_expiry_timestamp_seconds: gauge(
       'When each certificate of this member, and of each authority that it trusts, expires.',
