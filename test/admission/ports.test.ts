@@ -76,7 +76,7 @@ test('calls of the gateway, of embedded nodes and of Lock wait in the lane, and 
   const { hostAndPort } = await serve({ tables, http });
   const { channel } = memoryChannel(tables, clock);
   t.after(() => channel.close());
-  await member.leaseGrant(3600, 1n);
+  await member.leases.grant(3600, 1n);
   const { revision } = member;
   let leave = (_isDone: boolean): void => undefined;
   const call = { budget: MEMBER_BUDGET };

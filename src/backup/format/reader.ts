@@ -10,11 +10,11 @@ import {
 } from '../../kv/auth/auth-store.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
 import {
-  checkpointOf,
   encodeLeaseKey,
   encodeLeaseRecord,
   LEASE_MEMORY_BYTES,
   NO_LEASE,
+  toCheckpoint,
 } from '../../kv/lease-table.js';
 import { FRESH_STATE, memoryOfKey, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED, OLDER_CHANGE_BYTES } from '../../kv/mvcc.js';
@@ -352,7 +352,7 @@ export class EtcdBackup {
       throw inconsistent('lease', key);
     }
     this.#leases.add(id);
-    const remainingSeconds = checkpointOf(lease.remainingSeconds, ttlSeconds);
+    const remainingSeconds = toCheckpoint(lease.remainingSeconds, ttlSeconds);
     const grantIndex = FIRST_ENTRY.index;
     const record = encodeLeaseRecord({ id, ttlSeconds, grantIndex, remainingSeconds, owner: '' });
     return { table: 'lease', key: encodeLeaseKey(masked(id, this.leaseMask)), value: record };
