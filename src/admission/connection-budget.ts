@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { type Clock, SystemClock } from '../lib/clock.js';
 import { wrappedSocketOf } from '../lib/private-fields.js';
-import { remoteAddressOf } from '../net/peer-address.js';
+import { remoteIp } from '../net/peer-address.js';
 import { CallerTree } from './callers.js';
 import type { ConnectionMemory } from './memory-budget.js';
 
@@ -92,7 +92,7 @@ export class ConnectionBudget {
       return false;
     }
     this.open++;
-    const host = remoteAddressOf(socket);
+    const host = remoteIp(socket);
     this.#change('add', {
       socket,
       acceptedAt: this.clock.now(),

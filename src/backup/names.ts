@@ -50,7 +50,7 @@ export function isBackupName(name: string): boolean {
 export function formatBackupName(name: BackupName): string {
   return [
     name.member,
-    stampOf(name.time),
+    formatStamp(name.time),
     `c${formatPaddedId(name.clusterId)}`,
     `h${formatId(name.timelineId)}`,
     ...name.after.slice(0, MAX_NAMED_TIMELINES).map((id) => `a${formatId(id)}`),
@@ -65,7 +65,7 @@ export function formatBackupName(name: BackupName): string {
  */
 export function nameForBackup(time: number, backup: EtcdBackup): string {
   const origin = backup.origin();
-  if (origin === undefined) return `${SAVED_BY_HAND}-${stampOf(time)}.db`;
+  if (origin === undefined) return `${SAVED_BY_HAND}-${formatStamp(time)}.db`;
   return formatBackupName({ ...origin, member: SAVED_BY_HAND, time, revision: backup.revision });
 }
 
@@ -74,13 +74,13 @@ export function nameForBackup(time: number, backup: EtcdBackup): string {
  * restored only if an operator names it explicitly.
  */
 export function nameForSafetyBackup(time: number): string {
-  return `before-restore-${stampOf(time)}.db`;
+  return `before-restore-${formatStamp(time)}.db`;
 }
 
 const SAFETY_BACKUP = /^before-restore-\d{8}T\d{6}Z\.db/;
 
 /** Such as `20261128T101500Z`. */
-function stampOf(time: number): string {
+function formatStamp(time: number): string {
   return new Date(time).toISOString().replace(/[-:]|\.\d+/g, '');
 }
 
@@ -92,25 +92,25 @@ const NAME = new RegExp(
 
 /** @param location a name, path or URL. Returns null unless it has the standard format */
 export function parseBackupName(location: string): BackupName | null {
-  const match = NAME.exec(fileNameOf(location));
+  const match = NAME.exec(lastSegment(location));
   if (match === null) return null;
   const [, member = '', stamp = '', cluster = '', timeline = cluster, after = ''] = match;
   const [index = 0, revision] = match.slice(-2);
   const time = Date.parse(stamp.replace(/(....)(..)(..T..)(..)/, '$1-$2-$3:$4:'));
   if (Number.isNaN(time)) return null;
-  const idOf = (hex: string) => BigInt(`0x${hex}`);
+  const parseId = (hex: string) => BigInt(`0x${hex}`);
   return {
     member,
     time,
-    clusterId: idOf(cluster),
-    timelineId: idOf(timeline),
-    after: after.split('-a').slice(1).map(idOf),
+    clusterId: parseId(cluster),
+    timelineId: parseId(timeline),
+    after: after.split('-a').slice(1).map(parseId),
     index: Number(index),
     revision: Number(revision),
   };
 }
 
-export function fileNameOf(location: string): string {
+export function lastSegment(location: string): string {
   return location.split(/[/\\]/).at(-1) ?? '';
 }
 
@@ -154,9 +154,9 @@ function byData(a: BackupName, b: BackupName): number {
 /** The newest backup of each group. Among equals, the first one wins. */
 export function newestOfEach<T extends BackupName>(
   backups: readonly T[],
-  groupOf: (backup: T) => unknown,
+  groupKey: (backup: T) => unknown,
 ): T[] {
-  return [...groupBy(backups, groupOf).values()].map((group) =>
+  return [...groupBy(backups, groupKey).values()].map((group) =>
     group.reduce((newest, backup) => (byData(backup, newest) > 0 ? backup : newest)),
   );
 }

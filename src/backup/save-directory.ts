@@ -21,17 +21,12 @@ import { verifyBackup } from './format/reader.js';
 import { completeRestore } from './format/uploaded.js';
 import { backupChunks } from './format/writer.js';
 
-export interface SavedDirectory {
-  readonly revision: number;
-  /** Why the backup may lack writes that the member had stored, or null if it has all of them. */
-  readonly loss: string | null;
-}
-
 /**
  * Writes a backup of a stopped member. Works on a copy of the data next to `backup`, because
  * LevelDB deletes what it cannot read.
  *
  * @param onProgress if it throws, nothing is saved
+ * @returns the revision, and in `loss` why the backup may lack writes that the member had stored
  * @throws ConfigError, LogElsewhereError, and DamageError for the key space
  */
 export async function saveDirectory(
@@ -39,13 +34,14 @@ export async function saveDirectory(
   walDir: string | null,
   backup: string,
   onProgress: (savedBytes: number) => void,
-): Promise<SavedDirectory> {
+) {
   if (!(await hasData(dataDir))) {
     throw new ConfigError(`--data-dir ${dataDir} is not the data directory of a member`);
   }
   const original = new LevelDisk(dataDir, walDir ?? dataDir);
   const copy = new LevelDisk(await mkdtemp(`${backup}${PARTIAL}-`), undefined, false);
   let log: LogRemains | string | undefined;
+  let store: KvStoreOnDisk | undefined;
   try {
     const unlock = await lockUnlessReadOnly(dataDir);
     try {
@@ -58,22 +54,27 @@ export async function saveDirectory(
     }
     // A damaged marker must not prevent the backup. The timeline is in the key space.
     const marker = await storedIdentity(dataDir).catch(() => null);
-    return await backUpStopped(copy, log, marker?.clusterId ?? 0n, (chunks) =>
-      replaceFile(backup, async (file, partialPath) => {
-        let savedBytes = 0;
-        for await (const chunk of chunks) {
-          await file.writeFile(chunk);
-          savedBytes += chunk.length;
-          onProgress(savedBytes);
-        }
-        await verifyBackup(partialPath);
-      }),
-    );
+    const name =
+      log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(copy);
+    store = await KvStoreOnDisk.open(copy, name, { create: false });
+    const kv = await applyLog(store, log, copy.locationOf(name));
+    const chunks = backupChunks(store, kv.bytes, marker?.clusterId ?? 0n);
+    await replaceFile(backup, async (file, partialPath) => {
+      let savedBytes = 0;
+      for await (const chunk of chunks) {
+        await file.writeFile(chunk);
+        savedBytes += chunk.length;
+        onProgress(savedBytes);
+      }
+      await verifyBackup(partialPath);
+    });
+    return { revision: kv.revision, loss: describeLoss(log, kv.appliedIndex) };
   } catch (thrown) {
     // Errors should name the original files, which the user knows, and not the temporary copy.
     if (thrown instanceof Error) thrown.message = thrown.message.replaceAll(copy.path, dataDir);
     throw thrown;
   } finally {
+    await store?.close();
     if (log instanceof LogRemains) await log.close();
     await rm(copy.path, { recursive: true });
   }
@@ -123,37 +124,17 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
 }
 
 /**
- * Takes a backup of a stopped member from its key space and the readable log entries that follow
- * it. The log does not have to be intact.
+ * Applies the readable log entries that follow the key space. The log does not have to be intact.
  *
- * @param disk a copy of the data directory, which this function changes
  * @param log the log, or the reason why it cannot be read
  * @throws DamageError, DamagedStoreError when the key space is damaged
  */
-async function backUpStopped(
-  disk: Disk,
-  log: LogRemains | string,
-  clusterId: bigint,
-  write: (chunks: AsyncIterable<Buffer>) => Promise<void>,
-): Promise<SavedDirectory> {
-  const name =
-    log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(disk);
-  const store = await KvStoreOnDisk.open(disk, name, { create: false });
-  try {
-    const open = () => completeRestore(store, silentLogger).then(() => KvStateMachine.open(store));
-    let kv = await open();
-    if (kv.members().length === 0) {
-      throw new DamageError(disk.locationOf(name), 'it has no data of the cluster');
-    }
-    if (log instanceof LogRemains) {
-      const entries = await log.entriesAfter(kv.appliedIndex, kv.appliedTerm);
-      kv = await replay(kv, entries, requireVersion, open);
-    }
-    await write(backupChunks(store, kv.bytes, clusterId));
-    return { revision: kv.revision, loss: lossOf(log, kv.appliedIndex) };
-  } finally {
-    await store.close();
-  }
+async function applyLog(store: KvStoreOnDisk, log: LogRemains | string, path: string) {
+  const open = () => completeRestore(store, silentLogger).then(() => KvStateMachine.open(store));
+  const kv = await open();
+  if (kv.members().length === 0) throw new DamageError(path, 'it contains no cluster data');
+  if (typeof log === 'string') return kv;
+  return replay(kv, await log.entriesAfter(kv.appliedIndex, kv.appliedTerm), requireVersion, open);
 }
 
 async function onlyKvDatabase(disk: Disk): Promise<string> {
@@ -178,8 +159,8 @@ function requireVersion(commandVersion: number): void {
   );
 }
 
-function lossOf(log: LogRemains | string, appliedIndex: number): string | null {
-  if (!(log instanceof LogRemains)) return `the log cannot be read; check --wal-dir (${log})`;
+function describeLoss(log: LogRemains | string, appliedIndex: number): string | null {
+  if (typeof log === 'string') return `the log cannot be read; check --wal-dir (${log})`;
   const { lastIndex } = log.state;
   if (appliedIndex < lastIndex) {
     return (

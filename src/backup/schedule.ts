@@ -25,7 +25,7 @@ import { type BackupStore, type StoredFile, UnverifiedBackupError } from './stor
  */
 const CHECK_MS = 60_000;
 const PUBLICATION_POLL_MS = 100;
-/** How often a pause checks whether the member's state has changed, which ends the pause. */
+/** How often a waiting schedule checks whether the member's state has changed. */
 const STATE_POLL_MS = 1_000;
 /**
  * The grace period during which a member waits for the member whose turn it is. It is this fraction
@@ -44,15 +44,6 @@ type ScheduledBackup = BackupName & Pick<StoredFile, 'name' | 'sizeBytes'>;
  * started.
  */
 type TimedBackup = ScheduledBackup & { readonly begunAt: number };
-
-/** src/metrics/metrics.ts exports these values as metrics. */
-export interface BackupCounts {
-  completed: number;
-  failed: number;
-  /** Start of the latest backup of any member, in milliseconds since 1970. Null: no backup. */
-  latestTime: number | null;
-  latestBytes: number;
-}
 
 export interface BackupPorts {
   readonly clock: Clock;
@@ -89,7 +80,14 @@ export interface BackupMember {
  * appeared.
  */
 export class ScheduledBackups {
-  readonly counts: BackupCounts = { completed: 0, failed: 0, latestTime: null, latestBytes: 0 };
+  /** src/metrics/metrics.ts exports these values as metrics. */
+  readonly counts = {
+    completed: 0,
+    failed: 0,
+    /** Start of the latest backup of any member, in milliseconds since 1970. Null: no backup. */
+    latestTime: null as number | null,
+    latestBytes: 0,
+  };
   readonly #stopping = new AbortController();
   readonly #graceMs: number;
   /**
@@ -108,12 +106,12 @@ export class ScheduledBackups {
    * No backup is written before this clock time (ms). The backoff doubles with each upload that
    * could not be verified, because the bucket may keep every attempt.
    */
-  #pausedUntil = -Infinity;
+  #backoffUntil = -Infinity;
   /** When the store was last listed, and when each backup in it had begun. */
   #listed = { at: -Infinity, begunAt: new Map<string, number>() };
   #latest: TimedBackup | undefined;
   /** The backups that a restore would use instead of `#latest`, or would have to choose between. */
-  #rivals: readonly string[] = [];
+  #rivals: { readonly name: string }[] = [];
   #error: { readonly text: string; readonly at: number } | null = null;
   /** Whether no backup has succeeded since `#error`. */
   #isFailing = false;
@@ -152,8 +150,17 @@ export class ScheduledBackups {
       error: this.#error?.text ?? '',
       errorAgeSeconds: secondsSince(this.#error?.at ?? now),
       isFailing: this.#isFailing || isOverdue,
-      warning: warningOf(restoreFrom, this.#rivals),
+      warning: this.#warning(restoreFrom),
     };
+  }
+
+  /** See `BackupStatus.warning` in proto/status.proto. */
+  #warning(restoreFrom: string | null): string {
+    if (restoreFrom !== null) return `--restore-from is ${restoreFrom}; remove that option`;
+    const [rival, ...others] = this.#rivals;
+    if (rival === undefined) return '';
+    const more = others.length > 0 ? ` and ${others.length} more` : '';
+    return `its backups compete with ${rival.name}${more}; move the obsolete ones away`;
   }
 
   get #timelineId(): bigint {
@@ -162,31 +169,22 @@ export class ScheduledBackups {
 
   /** Runs until `stop`. Never rejects. */
   async #run(): Promise<void> {
+    const { clock } = this.ports;
     const { signal } = this.#stopping;
     while (!signal.aborted) {
       const state = this.#state();
       this.#running = this.#backUpIfDue();
       const waitMs = Math.min(await this.#running, CHECK_MS, this.plan.intervalMs);
-      await this.#pause(waitMs, state);
+      const end = clock.now() + waitMs;
+      do {
+        await clock.sleep(Math.min(end - clock.now(), STATE_POLL_MS), signal);
+      } while (clock.now() < end && !signal.aborted && this.#state() === state);
     }
   }
 
   /** The member state whose change can make a backup due early. */
   #state(): string {
     return [this.#timelineId, this.member.isLeader, this.member.auth.view.isEnabled].join();
-  }
-
-  /**
-   * Waits for `waitMs`. Ends early if the schedule stops or the member's state differs from
-   * `state`.
-   */
-  async #pause(waitMs: number, state: string): Promise<void> {
-    const { clock } = this.ports;
-    const { signal } = this.#stopping;
-    const end = clock.now() + waitMs;
-    do {
-      await clock.sleep(Math.min(end - clock.now(), STATE_POLL_MS), signal);
-    } while (clock.now() < end && !signal.aborted && this.#state() === state);
   }
 
   /** Returns the time until the next backup of this member may be due. Never rejects. */
@@ -202,8 +200,14 @@ export class ScheduledBackups {
       const store = await openStore(this.#stopping.signal);
       const stored = await this.#list(store);
       if (this.#dueAt() <= clock.now()) {
-        if (this.#pausedUntil > clock.now()) return this.#pausedUntil - clock.now();
-        await this.#prune(store, stored, await this.#write(store, stored));
+        if (this.#backoffUntil > clock.now()) return this.#backoffUntil - clock.now();
+        const written = await this.#write(store, stored);
+        const earlier = stored.filter(({ name }) => name !== written.name);
+        const files = obsoleteBackups(earlier, written, this.plan.retention).map(
+          ({ name }) => name,
+        );
+        for (const name of files) await store.remove(name);
+        if (files.length > 0) logger.info({ files }, 'removed old backups');
       }
       this.#isFailing = false;
       return Math.max(0, this.#dueAt() - clock.now());
@@ -226,17 +230,18 @@ export class ScheduledBackups {
     const stored = scheduledAmong(files);
     const at = this.ports.clock.now();
     // A backup that was saved manually may have old data, so it does not replace a scheduled one.
-    const timed = stored
+    const timed: TimedBackup[] = stored
       .filter((backup) => this.#isRestorable(backup, store) && backup.member !== SAVED_BY_HAND)
-      .map((backup) => ({ ...backup, begunAt: this.#startOf(backup, at) }));
+      .map((backup) => ({ ...backup, begunAt: this.#estimateStart(backup, at) }));
     this.#listed = { at, begunAt: new Map(timed.map(({ name, begunAt }) => [name, begunAt])) };
     // `#written` is included because some stores do not list a new file immediately.
-    const [latest] = [...timed, ...(this.#written ? [this.#written] : [])]
+    const [latest] = timed
+      .concat(this.#written ?? [])
       .filter(({ begunAt, timelineId }) => begunAt > -Infinity && timelineId === this.#timelineId)
       .sort((a, b) => b.begunAt - a.begunAt || (a.member < b.member ? 1 : -1));
     this.#recordLatest(latest, store, stored);
     const others = candidatesAmong(files).filter(({ name }) => parseBackupName(name) === null);
-    if (latest) this.#rivals = [...this.#rivals, ...others.map(({ name }) => name)];
+    if (latest) this.#rivals = this.#rivals.concat(others);
     return stored;
   }
 
@@ -245,7 +250,7 @@ export class ScheduledBackups {
    * the last listing, so the time in its name only places it within that period. At the first
    * listing, a backup whose time is in the future counts as infinitely old.
    */
-  #startOf({ name, time }: ScheduledBackup, now: number): number {
+  #estimateStart({ name, time }: ScheduledBackup, now: number): number {
     if (name === this.#written?.name) return this.#written.begunAt;
     const ageMs = this.ports.wallClock() - time;
     const claimed = ageMs < -this.#graceMs ? -Infinity : now - Math.max(ageMs, 0);
@@ -274,7 +279,7 @@ export class ScheduledBackups {
     const isOwn = (backup: ScheduledBackup) =>
       this.#isRestorable(backup, store) && backup.revision <= highest;
     const last = latest ? lastBackups([...stored, latest]) : [];
-    this.#rivals = last.filter((backup) => !isOwn(backup)).map(({ name }) => name);
+    this.#rivals = last.filter((backup) => !isOwn(backup));
   }
 
   #dueAt(): number {
@@ -305,7 +310,7 @@ export class ScheduledBackups {
     const name = formatBackupName(named) + store.suffix;
     try {
       if (timelineId !== this.#timelineId) throw new Error('a restore has replaced the data');
-      const sizeBytes = await store.write(name, this.#chunksOf(backup), dataBytes);
+      const sizeBytes = await store.write(name, this.#readChunks(backup), dataBytes);
       this.#written = { ...named, name, sizeBytes, begunAt };
       this.#isWrittenWithoutAuth = isWithoutAuth;
       this.#unverified.clear();
@@ -320,24 +325,13 @@ export class ScheduledBackups {
     } catch (thrown) {
       if (thrown instanceof UnverifiedBackupError) {
         const backoff = { firstMs: CHECK_MS, maxMs: this.plan.intervalMs };
-        this.#pausedUntil = clock.now() + backoffMs(backoff, this.#unverified.size);
+        this.#backoffUntil = clock.now() + backoffMs(backoff, this.#unverified.size);
         this.#unverified.add(name);
       }
       throw thrown;
     } finally {
       await backup.close();
     }
-  }
-
-  async #prune(
-    store: BackupStore,
-    stored: readonly ScheduledBackup[],
-    written: ScheduledBackup,
-  ): Promise<void> {
-    const earlier = stored.filter(({ name }) => name !== written.name);
-    const files = obsoleteBackups(earlier, written, this.plan.retention).map(({ name }) => name);
-    for (const name of files) await store.remove(name);
-    if (files.length > 0) this.ports.logger.info({ files }, 'removed old backups');
   }
 
   /**
@@ -360,18 +354,10 @@ export class ScheduledBackups {
     }
   }
 
-  async *#chunksOf(backup: Backup): AsyncGenerator<Buffer, void> {
+  async *#readChunks(backup: Backup): AsyncGenerator<Buffer, void> {
     for (let chunk = await backup.nextChunk(); chunk !== null; chunk = await backup.nextChunk()) {
       this.#stopping.signal.throwIfAborted();
       yield chunk;
     }
   }
-}
-
-/** See `BackupStatus.warning` in proto/status.proto. */
-function warningOf(restoreFrom: string | null, rivals: readonly string[]): string {
-  if (restoreFrom !== null) return `--restore-from is ${restoreFrom}; remove that option`;
-  if (rivals.length === 0) return '';
-  const more = rivals.length > 1 ? ` and ${rivals.length - 1} more` : '';
-  return `its backups compete with ${rivals[0]}${more}; move the obsolete ones away`;
 }

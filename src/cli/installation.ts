@@ -8,8 +8,8 @@ import { openPeerSecret } from '../config/peer-secret.js';
 import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
 import { isWildcard, withHost } from '../config/urls.js';
 import { silentLogger } from '../lib/logger.js';
-import { type NamedFile, TlsFileSource } from '../tls/certificate-files.js';
-import { isSecureUrl } from '../tls/listeners.js';
+import { isSecureUrl } from '../net/urls.js';
+import { type NamedFile, openTlsFiles } from '../tls/certificate-files.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { RevocationList } from '../tls/revocation-list.js';
 import type { Invocation } from './command.js';
@@ -90,7 +90,7 @@ async function checkPlan({
   if (crl) await RevocationList.open(crl, silentLogger);
   for (const [own, ownKey] of [[cert, key] as const, [clientCert, clientKey] as const]) {
     if (own === null && ca === null) continue;
-    const source = await TlsFileSource.open({ cert: own, key: ownKey, ca }, rules);
+    const source = await openTlsFiles({ cert: own, key: ownKey, ca }, rules);
     const { expiresAt } = await source.current();
     if (own !== null && expiresAt !== null) ends.push({ ...own, expiresAt });
   }

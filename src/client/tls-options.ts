@@ -3,7 +3,7 @@ import {
   createMaterial,
   DEFAULT_RULES,
   type NamedFile,
-  TlsFileSource,
+  openTlsFiles,
   type TlsMaterial,
   type TlsSource,
 } from '../tls/certificate-files.js';
@@ -75,7 +75,7 @@ export function sourceOf(
   };
   let opened: Promise<TlsSource> | null = null;
   const open = async (): Promise<TlsSource> => {
-    if (!hasPem) return TlsFileSource.open(files, DEFAULT_RULES);
+    if (!hasPem) return openTlsFiles(files, DEFAULT_RULES);
     const bytes = { ca: bytesOf(ca), cert: bytesOf(cert), key: bytesOf(key) };
     const material = createMaterial(files, bytes, DEFAULT_RULES);
     return { current: () => Promise.resolve(material) };

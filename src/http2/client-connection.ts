@@ -1,5 +1,5 @@
 import type { Duplex } from 'node:stream';
-import { CLOSED_AT_ONCE, protocolOf, wrongAnswerReason } from '../net/protocols.js';
+import { CLOSED_AT_ONCE, detectProtocol, wrongAnswerReason } from '../net/protocols.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import type { CallConnection, ClientCall } from './client-call.js';
@@ -170,7 +170,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
       if (!(thrown instanceof ConnectionError)) throw thrown;
       this.#control.goAway(0, thrown.errorCode, thrown.message);
       this.#output.flush();
-      const isForeign = !this.hasSettings && protocolOf(chunk) !== 'HTTP/2';
+      const isForeign = !this.hasSettings && detectProtocol(chunk) !== 'HTTP/2';
       this.close((isForeign ? wrongAnswerReason(chunk) : null) ?? thrown.message);
     }
   }

@@ -10,7 +10,7 @@ import {
 import type { Task } from '../admission/turn-scheduler.js';
 import { asError } from '../lib/errors.js';
 import { SeededMap } from '../lib/seeded-map.js';
-import { addressOf } from '../net/peer-address.js';
+import { formatRemoteAddress } from '../net/peer-address.js';
 import { type CallStatus, TOO_MANY_REQUESTS, type UnaryContext } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
@@ -121,7 +121,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     onClosed: () => void,
   ) {
     this.#stream = stream;
-    this.peerAddress = addressOf(stream);
+    this.peerAddress = formatRemoteAddress(stream);
     this.memory = server.memberBudget ? server.budget.open(this, false) : server.budget.open(this);
     this.limit = server.memberBudget ? UNAUTHENTICATED_LIMIT : server.limit;
     this.#pingPolicy =

@@ -8,9 +8,13 @@ import { MemberError } from '../member/errors.js';
 import type { MemberOptions } from '../member/options.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import type { Answer, MemberAnswer } from './survey.js';
+import type { MemberMarker } from '../storage/member-store.js';
+import type { SurveyAnswer, MemberAnswer } from './survey.js';
 
-/* What `decide` receives, and what it returns. */
+/*
+ * What the rules receive, and what they return. The rules are pure functions, which read no clock,
+ * disk or network.
+ */
 
 /** `--join`: the replicas agree on the first members, and the cluster admits later ones. */
 export interface SelfManagedPolicy extends SelfManagementConfig {
@@ -27,16 +31,6 @@ export interface StaticPolicy {
 
 export type Policy = SelfManagedPolicy | StaticPolicy;
 
-/** The options of a process that do not change while it runs. */
-export interface Settings {
-  readonly name: string;
-  readonly zone: string;
-  readonly lostCluster: readonly string[];
-  readonly forceNewCluster: boolean;
-  readonly initialCorruptCheck: boolean;
-  readonly hasWalDir: boolean;
-}
-
 /** What a process needs to start its member. The lists are empty if the member has data. */
 export type NewIdentity = Pick<
   MemberOptions,
@@ -45,11 +39,10 @@ export type NewIdentity = Pick<
 
 /** A process without data, and what it remembers of earlier surveys. */
 export interface JoiningState {
-  readonly name: 'joining';
   /** What this process answers to surveys, including its backups. */
   readonly own: Replica;
   /** The latest answers of all surveys, the oldest first. */
-  readonly recent: readonly Answer[];
+  readonly recent: readonly SurveyAnswer[];
   /** Whether another process has ever answered that it has a backup location. */
   readonly hasSeenOffer: boolean;
   /** The id of a cluster that this replica has seen, in hexadecimal. */
@@ -74,7 +67,7 @@ export type JoiningDecision =
   | {
       readonly kind: 'propose';
       readonly proposal: readonly string[];
-      readonly bootstrapper: Answer | undefined;
+      readonly bootstrapper: SurveyAnswer | undefined;
     }
   /** Ask one of these members to add this replica. */
   | { readonly kind: 'request'; readonly members: readonly MemberAnswer[] }
@@ -105,7 +98,6 @@ export function wait(reason: string): Wait {
 
 /** A member that runs, or has loaded its data and is about to start. */
 export interface MemberState {
-  readonly name: 'member';
   /** What the member answers to surveys. */
   readonly own: Omit<MemberAnswer, 'url'>;
   /** Its data directory, for messages. */
@@ -140,16 +132,15 @@ export interface Stay {
   readonly removalKnownBy: bigint | undefined;
   readonly secondCluster: MemberAnswer | undefined;
   /** A repair that the member ignores. */
-  readonly outdatedRepair: Answer | undefined;
+  readonly outdatedRepair: SurveyAnswer | undefined;
   /** A member of another, working cluster. Set only while this cluster has lost its majority. */
-  readonly otherLeader: Answer | undefined;
+  readonly otherLeader: SurveyAnswer | undefined;
 }
 
 /** A replica whose member cannot start, because its data are damaged or superseded. */
 export interface UnusableState {
-  readonly name: 'unusable';
   /** Null if the member id cannot be read either. */
-  readonly memberId: bigint | null;
+  readonly marker: MemberMarker | null;
   readonly memberName: string;
   readonly error: Error;
 }
@@ -157,16 +148,11 @@ export interface UnusableState {
 export type UnusableDecision =
   /** The next survey also asks these URLs. */
   | (Wait & { readonly leaderUrls: readonly string[] })
-  | { readonly kind: 'setAside' }
-  /** There is no other replica that could replace the data. */
-  | { readonly kind: 'fail' };
+  /** `fail` means that there is no other replica that could replace the data. */
+  | { readonly kind: 'setAside' | 'fail' };
 
 /** A member that has nothing to lose gives up its cluster. Its data are deleted. */
-export class AbandonedClusterError extends MemberError {
-  constructor(message: string) {
-    super('MEMBER_CANNOT_JOIN', message);
-  }
-}
+export class AbandonedClusterError extends MemberError {}
 
 export class AddressChangedError extends MemberError {
   constructor() {

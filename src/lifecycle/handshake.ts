@@ -49,7 +49,7 @@ export interface HandshakeParts {
 /** The checks that two members make when a connection between them opens. */
 export class MemberHandshake implements Handshake {
   #askedAt = -Infinity;
-  #askedMembers: Promise<readonly PeerAddress[] | null> = Promise.resolve(null);
+  #askedMembers: Promise<readonly PeerAddress[] | null> | undefined;
 
   constructor(private readonly parts: HandshakeParts) {}
 
@@ -108,7 +108,9 @@ export class MemberHandshake implements Handshake {
     }
     const [own, caller, wanted] = [memberId, fromId, toId].map(formatId);
     if (toId !== memberId) {
-      return mismatch(`this is member ${own}, member ${caller} looks for ${wanted}`);
+      return mismatch(
+        `member ${caller} wants to reach member ${wanted}, but this is member ${own}`,
+      );
     }
     return fromId === memberId ? mismatch(`both ends claim to be member ${own}`) : null;
   }
@@ -142,7 +144,7 @@ export class MemberHandshake implements Handshake {
 
   #compareIncarnations(theirs: Introduction): CallStatus | null {
     if (this.parts.identity.accepts(theirs)) return null;
-    return denied('a later incarnation of one of the members is known');
+    return denied('one of the two members has started with an outdated or copied data directory');
   }
 }
 

@@ -1,31 +1,26 @@
-import type { Choice, Restorer } from '../backup/restore/offers.js';
+import type { Restorer } from '../backup/restore/offers.js';
 import { requireBootstrap } from '../config/server-config.js';
-import type { MemberRecord } from '../kv/members.js';
 import { type Backoff, backoffMs } from '../lib/backoff.js';
-import type { Clock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
-import type { Logger } from '../lib/logger.js';
 import type { Random } from '../lib/random.js';
 import { MemberError } from '../member/errors.js';
-import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
+import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { Disk } from '../storage/disk.js';
-import { decide } from './decide.js';
 import {
   AddressChangedError,
   type JoiningDecision,
   type NewIdentity,
-  type Policy,
-  type Settings,
   type Wait,
   wait,
 } from './decision.js';
+import { decideSelfManaged } from './joining-rules.js';
+import type { Environment } from './ports.js';
 import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
+import { decideStatic } from './static-rules.js';
 import {
-  type Answer,
+  type SurveyAnswer,
   DESCRIBE_TIMEOUT_MS,
-  type Discovery,
   hasAnswers,
   hasCluster,
   isEstablished,
@@ -33,7 +28,7 @@ import {
   NO_ANSWER,
   type Survey,
   survey,
-  urlOf,
+  primaryUrl,
 } from './survey.js';
 
 /** Between two surveys of a process that waits. */
@@ -46,29 +41,21 @@ const MAX_RECENT_ANSWERS = 64;
 /** On a busy machine, connecting can take this long when many replicas all query each other. */
 const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
 
-export interface JoiningMemberParts extends Pick<Settings, 'zone' | 'lostCluster'> {
-  readonly policy: () => Policy;
+interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
-  readonly clock: Clock;
-  /** The first revision of a self-managed cluster that this replica creates. */
-  readonly firstRevision: () => number;
-  readonly random: Random;
-  readonly logger: Logger;
   readonly disk: Pick<Disk, 'readFile' | 'writeFile'>;
-  readonly discovery: Discovery;
   /** Further addresses to ask. */
   readonly formerPeerUrls: readonly string[];
-  /** Asks the member at `url` to add this replica. Rejects with the reason, within a time limit. */
-  readonly admit: (url: string, args: AdmitArgs) => Promise<ClusterDescription>;
-  readonly hasNewAddress: () => Promise<boolean>;
   /** Null if the process has no backup location, or must start empty. */
   readonly restorer: Restorer | null;
-  /** Called before each pause, and before a restore. */
+  /** Called before each backoff, and before a restore. */
   readonly onWait: (reason: string) => Promise<void>;
+  /** Cancels the start. */
+  readonly signal: AbortSignal;
 }
 
 /**
- * A process without data. It asks the others, and does what `decide` says, until it has a cluster.
+ * A process without data. It surveys the others and follows the rules until it has a cluster.
  *
  * Invariant: the id of a replica belongs to one proposal and one bootstrapper, the replica that
  * creates the cluster. A replica that agrees to a different proposal or bootstrapper draws a new
@@ -81,7 +68,7 @@ export class JoiningMember {
   #promised: readonly string[] = [];
   #bootstrapperId = 0n;
   #isProposing = false;
-  #recent: readonly Answer[] = [];
+  #recent: readonly SurveyAnswer[] = [];
   #hasSeenOffer = false;
   #seenCluster: string | null = null;
 
@@ -93,31 +80,33 @@ export class JoiningMember {
 
   /** The answer to other processes. It must not be given after `run` has resolved. */
   describe(): Replica {
+    const { peerURLs, restorer, settings } = this.parts;
     const policy = this.parts.policy();
     return {
       ...NO_ANSWER,
       id: this.#id,
-      peerURLs: this.parts.peerURLs,
+      peerURLs,
       proposal: this.#isProposing ? this.#promised : [],
       bootstrapperId: this.#bootstrapperId,
-      restore: this.parts.restorer?.offer,
-      zone: this.parts.zone,
-      lostClusters: this.parts.lostCluster,
+      restore: restorer?.offer,
+      zone: settings.zone,
+      lostClusters: settings.lostCluster,
       voters: policy.kind === 'static' ? 0 : policy.voters,
     };
   }
 
-  /** @throws the errors of `decide`, MemberError MEMBER_CANNOT_JOIN, or the reason of `signal` */
-  async run(signal?: AbortSignal): Promise<NewIdentity> {
-    const { clock, discovery, onWait, formerPeerUrls } = this.parts;
+  /** @throws MemberError or ConfigError if the process can never start, or the signal's reason */
+  async run(): Promise<NewIdentity> {
+    const { clock, network, onWait, formerPeerUrls, signal } = this.parts;
+    const discovery = network.discovery(signal);
     let known: readonly string[] = [];
     let deadline = Infinity;
     let timeoutMs = DESCRIBE_TIMEOUT_MS;
     for (let retries = 0; ; retries++) {
       const askedAt = clock.now();
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
-      signal?.throwIfAborted();
-      if (hasAnswers(found) && (await this.parts.hasNewAddress())) throw new AddressChangedError();
+      signal.throwIfAborted();
+      if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
       // A replica counts as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
       // A bootstrap needs all answers anyway, so raise the timeout instead of repeating calls that
@@ -161,13 +150,16 @@ export class JoiningMember {
 
   async #act(found: Survey): Promise<NewIdentity | Wait> {
     const state = {
-      name: 'joining',
       own: this.describe(),
       recent: this.#recent,
       hasSeenOffer: this.#hasSeenOffer,
       seenCluster: this.#seenCluster,
-    } as const;
-    const decision = decide(state, found, this.parts.policy());
+    };
+    const policy = this.parts.policy();
+    const decision =
+      policy.kind === 'static'
+        ? decideStatic(state, found, policy)
+        : decideSelfManaged(state, found, policy);
     switch (decision.kind) {
       case 'wait':
         return decision;
@@ -177,15 +169,15 @@ export class JoiningMember {
       case 'request':
         return this.#request(decision.members);
       case 'join':
-        return this.#join(decision.memberId, decision);
+        return this.#join(decision);
       case 'bootstrap':
         return this.#bootstrap(decision);
       case 'restore':
-        return this.#restore(decision.members, decision.choice);
+        return this.#restore(decision);
     }
   }
 
-  #promise(proposal: readonly string[], bootstrapper: Answer | undefined): void {
+  #promise(proposal: readonly string[], bootstrapper: SurveyAnswer | undefined): void {
     const isKept =
       proposal.join() === this.#promised.join() &&
       (bootstrapper?.id ?? this.#id) === this.#bootstrapperId;
@@ -196,28 +188,28 @@ export class JoiningMember {
   }
 
   async #request(members: readonly MemberAnswer[]): Promise<NewIdentity | Wait> {
-    const { random, peerURLs, admit } = this.parts;
+    const { random, peerURLs, network, signal } = this.parts;
     const { url, cluster } = members[random.below(members.length)] as MemberAnswer;
     // An earlier request succeeded, but its response was lost and the leader has since removed the
     // id.
     if (cluster.removedIds.includes(this.#id)) this.#id = randomId(random);
     try {
-      return this.#join(this.#id, await admit(url, { id: this.#id, peerURLs }));
+      const joined = await network.admit(url, { id: this.#id, peerURLs }, signal);
+      return this.#join({ ...joined, kind: 'join', memberId: this.#id });
     } catch (thrown) {
-      return wait(`${url} has not added this replica: ${asError(thrown).message}`);
+      return wait(`${url} did not add this replica: ${asError(thrown).message}`);
     }
   }
 
-  #join(memberId: bigint, cluster: Pick<ClusterDescription, 'clusterId' | 'members'>): NewIdentity {
-    const { clusterId, members } = cluster;
+  #join({ memberId, clusterId, members }: JoiningDecision & { kind: 'join' }): NewIdentity {
     this.parts.logger.info({ clusterId: formatId(clusterId) }, 'joining a cluster');
     return { memberId, clusterId, initialMembers: [], joinedMembers: members };
   }
 
-  #bootstrap(decision: JoiningDecision & { readonly kind: 'bootstrap' }): NewIdentity {
+  #bootstrap(decision: JoiningDecision & { kind: 'bootstrap' }): NewIdentity {
     const { policy, random, logger, firstRevision } = this.parts;
     const { members, clusterId = randomId(random) } = decision;
-    const fields = { clusterId: formatId(clusterId), initialMembers: members.map(urlOf) };
+    const fields = { clusterId: formatId(clusterId), initialMembers: members.map(primaryUrl) };
     logger.info(fields, 'bootstrapping a cluster');
     const identity = { memberId: this.#id, clusterId, initialMembers: members, joinedMembers: [] };
     if (policy().kind === 'static') return identity;
@@ -225,10 +217,10 @@ export class JoiningMember {
   }
 
   /** A data directory belongs to one cluster id. So two members that restore never mix data. */
-  async #restore(members: readonly MemberRecord[], choice: Choice): Promise<NewIdentity | Wait> {
+  async #restore({ members, choice }: JoiningDecision & { kind: 'restore' }) {
     const { location } = choice;
     const { random, restorer, onWait } = this.parts;
-    await onWait(`this member restores ${location}`);
+    await onWait(`this member is restoring ${location}`);
     const ids = { memberId: this.#id, clusterId: randomId(random) };
     const isRestored = await restorer?.restore({ ...ids, members }, choice);
     if (!isRestored) return wait(`failed to restore ${location}`);

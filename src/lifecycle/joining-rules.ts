@@ -8,7 +8,7 @@ import { requireUpToDate } from '../member/command-version.js';
 import { isSameCluster } from '../member/identity/cluster-identity.js';
 import { LOST_MAJORITY_REMEDY } from '../member/membership/lost-majority.js';
 import { assumeHealthy, wantedVoters } from '../member/membership/wanted-voters.js';
-import { type Configuration, configurationFrom } from '../raft/messages.js';
+import { configurationFrom } from '../raft/messages.js';
 import { hasQuorum, voterSets } from '../raft/node.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import {
@@ -18,14 +18,15 @@ import {
   wait,
 } from './decision.js';
 import {
-  type Answer,
-  candidateOf,
+  type SurveyAnswer,
+  toCandidate,
   hasCluster,
+  hasLeader,
   isDirect,
   isEstablished,
   type MemberAnswer,
   type Survey,
-  urlOf,
+  primaryUrl,
 } from './survey.js';
 
 /** How `--join` must be set instead of the address of a load balancer. */
@@ -46,18 +47,12 @@ export function decideSelfManaged(
   const { answers } = found;
   const members = answers.filter(hasCluster);
   if (members.length > 0) return join(own.id, members);
-  const voters = medianVoters(policy.voters, answers);
+  // The median applies, because a single replica with a different `--voters` must not decide for
+  // the cluster, even if it creates the cluster.
+  const options = [policy.voters, ...answers.flatMap(({ voters }) => voters || [])];
+  const voters = options.sort((a, b) => a - b)[Math.floor(options.length / 2)] ?? policy.voters;
   const obstacle = obstacleToBootstrap(state, found, { ...policy, voters });
   return obstacle === null ? bootstrap(own, answers, voters) : wait(obstacle);
-}
-
-/**
- * Uses the median, because a single replica with a different `--voters` must not decide for the
- * cluster, even if it creates the cluster.
- */
-function medianVoters(own: number, answers: readonly Answer[]): number {
-  const values = [own, ...answers.flatMap(({ voters }) => voters || [])].sort((a, b) => a - b);
-  return values[Math.floor(values.length / 2)] ?? own;
 }
 
 function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecision {
@@ -67,28 +62,28 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
     const { clusterId, members } = listing.cluster;
     return firstRevision === 0
       ? { kind: 'join', clusterId, memberId, members }
-      : { kind: 'bootstrap', clusterId, firstRevision, members: members.map(initialMemberOf) };
+      : { kind: 'bootstrap', clusterId, firstRevision, members: members.map(toInitialMember) };
   }
-  const [{ cluster: first }] = members as [MemberAnswer];
+  const [first] = members as [MemberAnswer];
   if (!members.some(({ cluster }) => isEstablished(cluster))) {
-    const urls = first.members.map(urlOf).sort().join(', ');
-    const id = formatId(first.clusterId);
+    const urls = first.cluster.members.map(primaryUrl).sort().join(', ');
+    const id = formatId(first.cluster.clusterId);
     return wait(`cluster ${id} is being bootstrapped by ${urls}; see the log there`);
   }
-  const led = members.filter(({ leaderId }) => leaderId !== 0n);
-  if (led.length === 0) return wait(whyLeaderless(members));
+  const led = members.filter(hasLeader);
+  if (led.length === 0) return wait(whyLeaderless(first, members));
   const outsider = led.find((one) =>
     led.some((other) => !isSameCluster(one.cluster, other.cluster)),
   );
   if (outsider !== undefined) {
     return wait(
-      `${outsider.url} belongs to another cluster than some other replicas; ` +
-        'stop all clusters but one, or give each its own addresses',
+      `${outsider.url} and other replicas belong to different clusters; ` +
+        'stop all clusters but one, or give each cluster its own addresses',
     );
   }
   for (const { cluster } of led) requireUpToDate(cluster.commandVersion);
   if (led.some(leadsOutdatedCluster)) {
-    return wait(`the cluster has a member of raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
+    return wait(`a member of the cluster runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
   }
   return { kind: 'request', members: led };
 }
@@ -99,34 +94,31 @@ function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean 
   return id === leaderId && haveAllStarted && cluster.commandVersion === FIRST_COMMAND_VERSION;
 }
 
-function whyLeaderless(members: readonly MemberAnswer[]): string {
-  const [first] = members as [MemberAnswer];
+function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): string {
   const { cluster } = first;
   // A member with --initial-cluster does not name its leader.
   const unmanaged = members.find((one) => !one.cluster.isLeaderless);
-  if (unmanaged) return `${unmanaged.url} does not run with --join; restart the members with it`;
-  const configuration = configurationOf(first);
+  if (unmanaged)
+    return `${unmanaged.url} does not run with --join; restart the members with --join`;
+  // A member that has no log yet reports only its member list.
+  const listedVoters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
+  const configuration = first.configuration?.voters.length
+    ? configurationFrom(first.configuration)
+    : { voters: listedVoters, learners: [] };
   const answers = (voter: bigint) => members.some(({ id }) => id === voter);
   const leaderless = `cluster ${formatId(cluster.clusterId)} has no leader`;
   if (hasQuorum(configuration, answers)) return leaderless;
   const voters = [...new Set(voterSets(configuration).flat())];
   const missing = voters.filter((id) => !answers(id));
-  const nameOf = (voter: bigint) => {
+  const formatVoter = (voter: bigint) => {
     const record = cluster.members.find(({ id }) => id === voter);
-    return record ? record.name || urlOf(record) : formatId(voter);
+    return record ? record.name || primaryUrl(record) : formatId(voter);
   };
-  const names = missing.map(nameOf).sort();
+  const names = missing.map(formatVoter).sort();
   return (
     `${leaderless}: ${missing.length} of its ${voters.length} voters are missing ` +
     `(${names.join(', ')}). ${LOST_MAJORITY_REMEDY}`
   );
-}
-
-/** A member that has no log yet reports only its member list. */
-function configurationOf({ configuration, cluster }: MemberAnswer): Configuration {
-  if (configuration?.voters.length) return configurationFrom(configuration);
-  const voters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
-  return { voters, learners: [] };
 }
 
 /** The reason why the replicas must not create a cluster although none of them has one, or null. */
@@ -156,7 +148,7 @@ function obstacleToBootstrap(
     const { url } = balancer;
     return `${url} is a load balancer, at which different replicas answer; ${EACH_ADDRESS}`;
   }
-  const urls = [own, ...answers].map(urlOf).sort();
+  const urls = [own, ...answers].map(primaryUrl).sort();
   const shared = urls.find((url, place) => url === urls[place + 1]);
   if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
   const { voters } = policy;
@@ -177,8 +169,8 @@ function obstacleToBootstrap(
  * Requires more than one change, because a single change may only mean that another replica has
  * taken over the address.
  */
-function isLoadBalancer(url: string, recent: readonly Answer[]): boolean {
-  const replicas = recent.filter((answer) => answer.url === url).map(urlOf);
+function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
+  const replicas = recent.filter((answer) => answer.url === url).map(primaryUrl);
   const changes = replicas.slice(1).filter((replica, place) => replica !== replicas[place]);
   return changes.length > 1;
 }
@@ -188,14 +180,19 @@ function isLoadBalancer(url: string, recent: readonly Answer[]): boolean {
  * replica with the newest backup, or else the one with the lowest URL. The other voters find their
  * ids in the new cluster and start too.
  */
-function bootstrap(own: Replica, answers: readonly Answer[], voters: number): JoiningDecision {
-  const beginning = chooseBeginning([own, ...answers].map(candidateOf));
+function bootstrap(
+  own: Replica,
+  answers: readonly SurveyAnswer[],
+  voters: number,
+): JoiningDecision {
+  const replicas = [own, ...answers];
+  const beginning = chooseBeginning(replicas.map(toCandidate));
   if (beginning.kind === 'wait') return beginning;
-  const urls = [own, ...answers].map(urlOf).sort();
+  const urls = replicas.map(primaryUrl).sort();
   const first = beginning.kind === 'restore' ? beginning.url : (urls[0] ?? '');
   const proposal = [first, ...urls.filter((url) => url !== first)];
-  const bootstrapper = answers.find((other) => urlOf(other) === first);
-  const dissenters = [own, ...answers].filter(
+  const bootstrapper = answers.find((other) => primaryUrl(other) === first);
+  const dissenters = replicas.filter(
     (one) =>
       one.proposal.join() !== proposal.join() || one.bootstrapperId !== (bootstrapper ?? own).id,
   );
@@ -203,33 +200,40 @@ function bootstrap(own: Replica, answers: readonly Answer[], voters: number): Jo
   const waitFor = (reason: string) => ({ ...wait(reason), isProposing: true });
   if (dissenters.length > 0) {
     return waitFor(
-      `${dissenters.map(urlOf).sort().join(', ')} must agree to bootstrap a cluster with ` +
+      `${dissenters.map(primaryUrl).sort().join(', ')} must agree to bootstrap a cluster with ` +
         `${proposal.join(', ')}; see the log there`,
     );
   }
-  const members = firstVoters(own, answers, voters);
-  if (beginning.kind === 'empty') {
-    if (bootstrapper) return waitFor(`${first} is about to bootstrap the cluster`);
-    return { kind: 'bootstrap', members };
+  if (bootstrapper) {
+    return waitFor(
+      beginning.kind === 'empty'
+        ? `${first} is about to bootstrap the cluster`
+        : `${first} is restoring ${beginning.location}`,
+    );
   }
-  if (bootstrapper) return waitFor(`${first} restores ${beginning.location}`);
+  const members = firstVoters(own, answers, voters);
+  if (beginning.kind === 'empty') return { kind: 'bootstrap', members };
   return { kind: 'restore', members, choice: beginning };
 }
 
 /** The voters that a leader would choose, so that no vote has to move after the bootstrap. */
-function firstVoters(own: Replica, others: readonly Answer[], voters: number): MemberRecord[] {
-  const sorted = others.toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1));
+function firstVoters(
+  own: Replica,
+  others: readonly SurveyAnswer[],
+  voters: number,
+): MemberRecord[] {
+  const sorted = others.toSorted((a, b) => (primaryUrl(a) < primaryUrl(b) ? -1 : 1));
   const candidates = [own, ...sorted].map((replica) =>
-    assumeHealthy({ ...initialMemberOf(replica), zone: replica.zone }, replica === own),
+    assumeHealthy({ ...toInitialMember(replica), zone: replica.zone }, replica === own),
   );
-  return wantedVoters(candidates, { voters, knowsZones: true }).map(initialMemberOf);
+  return wantedVoters(candidates, { voters, knowsZones: true }).map(toInitialMember);
 }
 
 /**
  * All initial members must begin with the same records. Each member publishes its remaining fields
  * when it starts. If a member never starts, the autopilot must be able to replace it.
  */
-function initialMemberOf({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
+function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {
     id,
     name: '',

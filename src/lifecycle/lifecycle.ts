@@ -9,7 +9,6 @@ import { isDamage } from '../member/member-disk.js';
 import { RestartForRepair } from '../member/membership/lost-majority.js';
 import { LogElsewhereError } from '../storage/errors.js';
 import { assertNoData, readMemberMarker } from '../storage/member-store.js';
-import { decide } from './decide.js';
 import {
   AbandonedClusterError,
   AddressChangedError,
@@ -17,32 +16,29 @@ import {
   type NewIdentity,
 } from './decision.js';
 import { JoiningMember, randomId, SURVEY_BACKOFF } from './joining-member.js';
+import { decideForUnusableData } from './member-rules.js';
 import { MemberMonitor } from './monitor.js';
 import type { LifecyclePorts, Site } from './ports.js';
 import { markFlagAsUsed, repairIfDue, type RepairTrigger } from './repair.js';
 import { setDataAside } from './set-aside.js';
 import { survey } from './survey.js';
 
-/** docs/design/lifecycle.md draws these states. */
-type State<Served> =
+/**
+ * The states in which a process can be when it has no member. docs/design/lifecycle.md draws them,
+ * together with `joining`, `starting` and `running`, which follow `opening`.
+ */
+type State =
   /** Opens the data directory, and repairs the cluster if an operator has asked for it. */
   | { readonly name: 'opening'; readonly repair: RepairTrigger | null }
-  /** Has no data, and looks for a cluster to join, bootstrap or restore. */
-  | { readonly name: 'joining'; readonly site: Site<Served> }
-  /** Loads or creates the data of its member, and opens the ports. */
-  | {
-      readonly name: 'starting';
-      readonly site: Site<Served>;
-      readonly identity: NewIdentity;
-      readonly hasData: boolean;
-    }
-  /** Its member runs, and a MemberMonitor checks whether it may stay. */
-  | { readonly name: 'running' }
   /** Its data are damaged or superseded, and are kept until the cluster can do without them. */
   | { readonly name: 'unusable'; readonly error: Error }
   /** Empties the data directory. */
   | { readonly name: 'emptying'; readonly reason: MemberError; readonly isKept: boolean }
   | { readonly name: 'failed'; readonly error: unknown };
+
+const REPAIR_CANCELLED =
+  'cancelled the repair, because the process is stopping; the data are unchanged. ' +
+  'Start the member, and run `raftkv repair` again';
 
 export interface Failure {
   readonly error: unknown;
@@ -53,7 +49,7 @@ export interface Failure {
 }
 
 /** The state that follows when a member ends, or cannot start. */
-export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): State<never> {
+export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): State {
   const failed = { name: 'failed', error } as const;
   if (error instanceof RestartForRepair) return { name: 'opening', repair: 'command' };
   if (error instanceof AddressChangedError) return { name: 'opening', repair: null };
@@ -94,6 +90,8 @@ export class Lifecycle<Served> {
   #stop: Promise<void> | undefined;
   /** The URLs of the last member's peers. After a repair, discovery may not show the new leader. */
   #formerPeerUrls: readonly string[] = [];
+  /** The latest member. It is reset when the next start reaches the point where it may repair. */
+  #member: Member | null = null;
 
   private constructor(private readonly ports: LifecyclePorts<Served>) {}
 
@@ -104,7 +102,7 @@ export class Lifecycle<Served> {
    */
   static async start<Served>(
     ports: LifecyclePorts<Served>,
-    signal: AbortSignal = new AbortController().signal,
+    signal = new AbortController().signal,
   ): Promise<Lifecycle<Served>> {
     const lifecycle = new Lifecycle(ports);
     const repair = ports.settings.forceNewCluster ? 'flag' : null;
@@ -115,60 +113,47 @@ export class Lifecycle<Served> {
   /** Can be called several times. */
   stop(): Promise<void> {
     this.#stopping.abort();
-    return (this.#stop ??= this.#restart.then(() => this.#resources.close()));
+    return (this.#stop ??= this.#restart.then(() => {
+      if (this.#member?.hasAcceptedRepair) this.ports.logger.error({}, REPAIR_CANCELLED);
+      return this.#resources.close();
+    }));
   }
 
   /** Moves from state to state until a member runs. */
-  async #run(first: State<Served>, signal: AbortSignal): Promise<void> {
+  async #run(state: State, signal: AbortSignal): Promise<void> {
     const { logger, waiting } = this.ports;
-    let state = first;
-    while (state.name !== 'running') {
-      if (state.name === 'failed') {
-        await waiting.closeProbes();
-        throw state.error;
-      }
-      const isUnusable = state.name === 'unusable';
+    while (state.name !== 'failed') {
       try {
         signal.throwIfAborted();
-        state = await this.#step(state, signal);
+        if (state.name === 'opening') return await this.#open(state.repair, signal);
+        state = await (state.name === 'unusable'
+          ? this.#awaitReplacement(state.error, signal)
+          : this.#empty(state.reason, state.isKept));
       } catch (error) {
         await this.#resources.close().catch((thrown: unknown) => {
           logger.error({ err: asError(thrown) }, 'failed to clean up after a failed start');
         });
-        state = isUnusable ? { name: 'failed', error } : this.#stateAfter(error, 'starting');
+        const wasUnusable: boolean = state.name === 'unusable';
+        state = wasUnusable ? { name: 'failed', error } : this.#stateAfter(error, 'starting');
       }
     }
+    await waiting.closeProbes();
+    throw state.error;
   }
 
-  #step(state: State<Served>, signal: AbortSignal): Promise<State<Served>> | State<Served> {
-    switch (state.name) {
-      case 'opening':
-        return this.#open(state.repair, signal);
-      case 'joining':
-        return this.#join(state.site, signal);
-      case 'starting':
-        return this.#start(state, signal);
-      case 'unusable':
-        return this.#awaitReplacement(state.error, signal);
-      case 'emptying':
-        return this.#empty(state.reason, state.isKept);
-      case 'running':
-      case 'failed':
-        return state;
-    }
-  }
-
-  #stateAfter(error: unknown, member: Failure['member']): State<Served> {
+  #stateAfter(error: unknown, member: Failure['member']): State {
     const { policy, settings } = this.ports;
     const isStatic = policy().kind === 'static';
     return stateAfter({ error, member, isStatic, hasWalDir: settings.hasWalDir });
   }
 
-  async #open(repair: RepairTrigger | null, signal: AbortSignal): Promise<State<Served>> {
+  /** Resolves when a member runs. */
+  async #open(repair: RepairTrigger | null, signal: AbortSignal): Promise<void> {
     const { logger, wallClock, random, network, settings } = this.ports;
     const site = await this.ports.open(this.#resources, signal);
     signal.throwIfAborted();
     const { disk } = site;
+    this.#member = null;
     await repairIfDue(repair, {
       disk,
       logger,
@@ -178,28 +163,27 @@ export class Lifecycle<Served> {
       describe: (url) => network.describePeer(url, signal),
     });
     const marker = await readMemberMarker(disk);
-    if (!marker?.created) {
-      await assertNoData(disk);
-      return { name: 'joining', site };
+    if (marker?.created) {
+      const { memberId, clusterId } = marker;
+      const identity = { memberId, clusterId, initialMembers: [], joinedMembers: [] };
+      return this.#start(site, identity, true, signal);
     }
-    const { memberId, clusterId } = marker;
-    const identity = { memberId, clusterId, initialMembers: [], joinedMembers: [] };
-    return { name: 'starting', site, identity, hasData: true };
+    await assertNoData(disk);
+    return this.#start(site, await this.#join(site, signal), false, signal);
   }
 
-  async #join(site: Site<Served>, signal: AbortSignal): Promise<State<Served>> {
-    const { network, waiting, policy, settings } = this.ports;
+  /** Looks for a cluster to join, bootstrap or restore. */
+  async #join(site: Site<Served>, signal: AbortSignal): Promise<NewIdentity> {
+    signal.throwIfAborted();
+    const { waiting, policy } = this.ports;
     const restorer = site.restorer();
     const openPeerPort = () => waiting.openPeerPort(() => joining.describe());
     const joining = new JoiningMember({
       ...this.ports,
-      ...settings,
       ...site,
       restorer,
+      signal,
       formerPeerUrls: this.#formerPeerUrls,
-      discovery: network.discovery(signal),
-      admit: (url, args) => network.admit(url, args, signal),
-      hasNewAddress: () => network.hasNewAddress(),
       onWait: async (reason) => {
         await openPeerPort();
         await waiting.report(reason);
@@ -209,16 +193,15 @@ export class Lifecycle<Served> {
       // Do not open the ports yet for a static member that restores nothing. It usually starts at
       // once, and clients would find a port without gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
-      return { name: 'starting', site, identity: await joining.run(signal), hasData: false };
+      return await joining.run();
     } finally {
       await waiting.closePeerPort();
     }
   }
 
-  async #start(
-    { site, identity, hasData }: State<Served> & { readonly name: 'starting' },
-    signal: AbortSignal,
-  ): Promise<State<Served>> {
+  /** Loads or creates the data of a member, and opens the ports. */
+  async #start(site: Site<Served>, identity: NewIdentity, hasData: boolean, signal: AbortSignal) {
+    signal.throwIfAborted();
     const { logger, settings } = this.ports;
     const ids = { memberId: formatId(identity.memberId), clusterId: formatId(identity.clusterId) };
     logger.info(ids, 'starting as member of a cluster');
@@ -258,9 +241,9 @@ export class Lifecycle<Served> {
     this.#resources.add(() => stopping.abort());
     signal.throwIfAborted();
     this.current = served;
+    this.#member = member;
     void monitor.run();
     onAbort(failed.signal, () => this.#onMemberEnded(member, monitor, failed.signal.reason));
-    return { name: 'running' };
   }
 
   #onMemberEnded(member: Member, monitor: MemberMonitor, error: unknown): void {
@@ -275,7 +258,7 @@ export class Lifecycle<Served> {
     if (signal.aborted) return;
     // A copy must not join the cluster of its original, unless its own discovery shows that
     // cluster.
-    this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.confirmedUrls;
+    this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.addresses.confirmedUrls;
     this.#restart = this.#restart
       .then(() => this.#resources.close())
       .then(() => this.#run(next, signal))
@@ -288,23 +271,23 @@ export class Lifecycle<Served> {
    * The replica answers no surveys in this state, so that no other replica assumes it is empty and
    * bootstraps a cluster.
    */
-  async #awaitReplacement(error: Error, signal: AbortSignal): Promise<State<Served>> {
+  async #awaitReplacement(error: Error, signal: AbortSignal): Promise<State> {
     const { clock, logger, network, waiting, folders, policy, settings } = this.ports;
     const isDamaged = !isSupersededError(error);
     logger.error(
       { err: error },
-      `the data of this member are ${isDamaged ? 'damaged' : 'refused'}`,
+      `the data of this member are ${isDamaged ? 'damaged' : 'superseded'}`,
     );
     await waiting.report(error.message);
-    const memberId = (await folders.readMarker('current'))?.memberId ?? null;
-    const state = { name: 'unusable', memberId, memberName: settings.name, error } as const;
+    const marker = await folders.readMarker('current');
+    const state = { marker, memberName: settings.name, error };
     let leaderUrls: readonly string[] = [];
     for (let retries = 0; ; retries++) {
-      const found = await survey(network.discovery(signal), memberId ?? 0n, leaderUrls);
+      const found = await survey(network.discovery(signal), marker?.memberId ?? 0n, leaderUrls);
       signal.throwIfAborted();
-      const decision = decide(state, found, policy());
+      const decision = decideForUnusableData(state, found, policy());
       if (decision.kind === 'fail') return { name: 'failed', error };
-      if (decision.kind === 'setAside') break;
+      if (decision.kind !== 'wait') break;
       ({ leaderUrls } = decision);
       await waiting.report(decision.reason);
       await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
@@ -314,7 +297,7 @@ export class Lifecycle<Served> {
     return { name: 'emptying', reason, isKept: true };
   }
 
-  async #empty(reason: MemberError, isKept: boolean): Promise<State<Served>> {
+  async #empty(reason: MemberError, isKept: boolean): Promise<State> {
     const { logger, folders, wallClock } = this.ports;
     const fields = { code: reason.code, reason: reason.message };
     logger.warn(fields, 'this member has ended, joining again as a new one');

@@ -2,7 +2,6 @@
  * The rules for a process that has data: whether its member may stay, and when its data may be set
  * aside.
  */
-import type { RaftkvError } from '../lib/errors.js';
 import { formatId } from '../lib/ids.js';
 import { majorityOf } from '../lib/voters.js';
 import { MemberError } from '../member/errors.js';
@@ -10,6 +9,7 @@ import { isSameCluster, relate } from '../member/identity/cluster-identity.js';
 import { REMOVED_TEXT } from '../member/membership/membership.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
+import type { MemberMarker } from '../storage/member-store.js';
 import {
   AbandonedClusterError,
   isSupersededError,
@@ -23,8 +23,9 @@ import {
 } from './decision.js';
 import { findStaticConflict } from './static-rules.js';
 import {
-  type Answer,
+  type SurveyAnswer,
   hasCluster,
+  hasLeader,
   isEstablished,
   type MemberAnswer,
   type Survey,
@@ -32,32 +33,48 @@ import {
 
 /** The first reason to leave that applies ends the member. */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
+  const { own, unconfirmedPeers } = state;
   // A member that may be a copy trusts only what its own discovery shows.
-  const found = state.unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
+  const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
+  const members = found.answers.filter(hasCluster);
+  const peers = peersIn(state, members);
+  // The clusters that a repair has created from this cluster, without this member.
+  const repairs = members
+    .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
+    .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
+  // A repair that was ignored does not count as another cluster.
+  const otherLeader = hasLostMajority(state, found)
+    ? members.filter(hasLeader).find(({ cluster }) => relate(own.cluster, cluster) !== 'successor')
+    : undefined;
+  // Another process that runs as this member, and has a leader.
+  const duplicate = found.withOwnId
+    .filter(hasCluster)
+    .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
+    .filter(hasLeader)
+    .find(({ incarnationId }) => incarnationId !== own.incarnationId);
+
   const reason =
-    whyReplaced(state, found) ??
-    whyCopy(state, found) ??
-    whyRemoved(state, found) ??
+    whyReplaced(state, repairs, peers) ??
+    (duplicate && whyCopy(state, duplicate)) ??
+    whyRemoved(state, members) ??
     (policy.kind === 'static'
-      ? findStaticConflict(state, found, policy)
-      : (whyLeftOver(state, found, policy) ?? whyAbandoned(state, found, policy)));
+      ? findStaticConflict(state, members, policy)
+      : (whyLeftOver(state, members, policy) ?? whyAbandoned(state, found, policy, otherLeader)));
   if (reason) return { kind: 'leave', reason };
 
-  const peers = peersIn(state, found.answers);
   const discovered = peersIn(state, found.discovered).map(({ id }) => id);
-  const repairs = successorsIn(state, found);
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
     // A peer that has moved too may be another copy, and a newer peer may have joined the copies.
     isConfirmed: peers.some(
-      (peer) => state.unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
+      (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
     undiscovered: peers.map(({ id }) => id).filter((id) => !discovered.includes(id)),
-    removalKnownBy: peers.find(({ cluster }) => cluster.removedIds.includes(state.own.id))?.id,
-    secondCluster: findSecondCluster(state, found),
+    removalKnownBy: peers.find(({ cluster }) => cluster.removedIds.includes(own.id))?.id,
+    secondCluster: findSecondCluster(state, found) ?? duplicate,
     outdatedRepair: repairs.find((repair) => hasOutdatedUsers(state, repair)),
-    otherLeader: hasLostMajority(state, found) ? findOtherLeader(state, found) : undefined,
+    otherLeader,
   };
 }
 
@@ -67,19 +84,11 @@ export function hasMoved({ id, peerURLs }: PeerAddress, members: readonly PeerAd
 }
 
 /** The answers of the other current members of this cluster. */
-function peersIn({ own }: MemberState, answers: readonly Answer[]): MemberAnswer[] {
+function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]): MemberAnswer[] {
   return answers
     .filter(hasCluster)
     .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
     .filter(({ id }) => !own.cluster.removedIds.includes(id));
-}
-
-/** The answers from clusters that a repair has created from this cluster, without this member. */
-function successorsIn({ own }: MemberState, { answers }: Survey): MemberAnswer[] {
-  return answers
-    .filter(hasCluster)
-    .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
-    .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
 }
 
 /**
@@ -96,9 +105,9 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
  * member has a leader. A member leaves its cluster when it performs a repair. So if that member
  * still runs in this cluster, the repair was made from a copy of its data and replaces nothing.
  */
-function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
-  const running = peersIn(state, found.answers).map(({ id }) => id);
-  const isReplaced = successorsIn(state, found)
+function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
+  const running = peers.map(({ id }) => id);
+  const isReplaced = repairs
     .filter((repair) => !repair.cluster.isLeaderless && !hasOutdatedUsers(state, repair))
     .some(({ cluster }) => !cluster.members.some(({ id }) => running.includes(id)));
   if (!isReplaced) return null;
@@ -110,38 +119,26 @@ function whyReplaced(state: MemberState, found: Survey): RaftkvError | null {
 }
 
 /** Of two processes with one ID, the one with a leader stays, or else the one at the listed URL. */
-function whyCopy(state: MemberState, found: Survey): RaftkvError | null {
-  const { own } = state;
-  const original = findDuplicate(state, found);
-  if (original === undefined) return null;
+function whyCopy({ own }: MemberState, other: MemberAnswer) {
   const { members } = own.cluster;
-  const isOriginalListed = hasMoved(own, members) && !hasMoved(original, members);
-  if (own.leaderId !== 0n && !isOriginalListed) return null;
-  const text = `member ${formatId(own.id)} already runs at ${original.url}`;
+  const isOtherListed = hasMoved(own, members) && !hasMoved(other, members);
+  if (hasLeader(own) && !isOtherListed) return null;
   return new MemberError(
     'MEMBER_DATA_COPIED',
-    `${text}: one of the two data directories is a copy`,
+    `member ${formatId(own.id)} already runs at ${other.url}: ` +
+      'one of the two data directories is a copy',
   );
-}
-
-/** Another process that runs as this member, and has a leader. */
-function findDuplicate({ own }: MemberState, { withOwnId }: Survey): MemberAnswer | undefined {
-  return withOwnId
-    .filter(hasCluster)
-    .filter(({ cluster }) => isSameCluster(own.cluster, cluster))
-    .find(({ incarnationId, leaderId }) => incarnationId !== own.incarnationId && leaderId !== 0n);
 }
 
 /**
  * The member has missed its removal. A member with a leader learns the truth from its log. A peer
  * without a leader does not count, because its log may have diverged from the majority's log.
  */
-function whyRemoved({ own }: MemberState, { answers }: Survey): RaftkvError | null {
-  const isRemoved = answers
-    .filter(hasCluster)
+function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
+  const isRemoved = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'same' && !cluster.isLeaderless)
     .some(({ cluster }) => cluster.removedIds.includes(own.id));
-  return isRemoved && own.leaderId === 0n ? new MemberError('MEMBER_REMOVED', REMOVED_TEXT) : null;
+  return isRemoved && !hasLeader(own) ? new MemberError('MEMBER_REMOVED', REMOVED_TEXT) : null;
 }
 
 /**
@@ -154,11 +151,11 @@ function whyRemoved({ own }: MemberState, { answers }: Survey): RaftkvError | nu
  */
 function whyLeftOver(
   { own, hasHadLeader }: MemberState,
-  { answers }: Survey,
+  members: MemberAnswer[],
   { leavesOnStop }: SelfManagedPolicy,
-): RaftkvError | null {
+) {
   if (!leavesOnStop || hasHadLeader) return null;
-  const led = answers.filter(hasCluster).filter(({ leaderId }) => leaderId !== 0n);
+  const led = members.filter(hasLeader);
   const newer = led.find(({ revision }) => revision > own.revision);
   if (!newer || led.some(({ cluster }) => isSameCluster(own.cluster, cluster))) return null;
   return new MemberError(
@@ -176,11 +173,13 @@ function whyAbandoned(
   state: MemberState,
   found: Survey,
   { voters }: SelfManagedPolicy,
-): RaftkvError | null {
+  otherLeader: SurveyAnswer | undefined,
+) {
   if (!state.hasNothingToLose || !hasLostMajority(state, found)) return null;
   const canBootstrap = found.gaps.length === 0 && found.answers.length + 1 >= voters;
-  if (!canBootstrap && findOtherLeader(state, found) === undefined) return null;
+  if (!canBootstrap && !otherLeader) return null;
   return new AbandonedClusterError(
+    'MEMBER_CANNOT_JOIN',
     `the voters of cluster ${formatId(state.own.cluster.clusterId)} are gone, ` +
       'and this member has received nothing from them',
   );
@@ -192,7 +191,7 @@ function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   const present = [own, ...answers].filter(
     ({ cluster }) => cluster === undefined || isSameCluster(own.cluster, cluster),
   );
-  if (present.some(({ leaderId }) => leaderId !== 0n)) return false;
+  if (present.some(hasLeader)) return false;
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
   const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
   // After a restore, only the member that performed the restore has the data at first.
@@ -203,25 +202,15 @@ function hasData({ cluster, firstRevision }: Replica): boolean {
   return cluster !== undefined && (cluster.timeline?.isOpen !== true || firstRevision !== 0);
 }
 
-/** A member of another cluster with a leader. A repair that was ignored does not count. */
-function findOtherLeader({ own }: MemberState, { answers }: Survey): Answer | undefined {
-  return answers
-    .filter(hasCluster)
-    .filter(({ leaderId }) => leaderId !== 0n)
-    .find(({ cluster }) => relate(own.cluster, cluster) !== 'successor');
-}
-
-/** Detects a split brain: another cluster that has committed entries, or a copy of this cluster. */
-function findSecondCluster(state: MemberState, found: Survey): MemberAnswer | undefined {
-  const { own } = state;
-  // After a repair, the other remaining members need a moment to notice it.
-  const isEnding = ({ leaderId, cluster }: MemberAnswer) =>
-    leaderId === 0n && relate(own.cluster, cluster) === 'predecessor';
-  const other = [...found.discovered, ...found.withOwnId]
-    .filter(hasCluster)
-    .filter((answer) => !isEnding(answer))
-    .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster));
-  return other ?? findDuplicate(state, found);
+/** Detects a split brain, which is another cluster that has committed entries. */
+function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Survey) {
+  return (
+    [...discovered, ...withOwnId]
+      .filter(hasCluster)
+      // After a repair, the other remaining members need a moment to notice it.
+      .filter((other) => hasLeader(other) || relate(own.cluster, other.cluster) !== 'predecessor')
+      .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster))
+  );
 }
 
 /**
@@ -229,15 +218,21 @@ function findSecondCluster(state: MemberState, found: Survey): MemberAnswer | un
  * discovery shows that their cluster has a leader without them.
  */
 export function decideForUnusableData(
-  { memberId, memberName, error }: UnusableState,
+  { marker, memberName, error }: UnusableState,
   { answers, withOwnId, gaps }: Survey,
   policy: Policy,
 ): UnusableDecision {
-  // A repair also lists the ID among the removed IDs.
-  const isOwnCluster = ({ leaderId, cluster: { members, removedIds } }: MemberAnswer): boolean =>
-    memberId === null
-      ? members.some(({ id, name }) => name === memberName && id !== leaderId)
-      : members.some(({ id }) => id === memberId) || removedIds.includes(memberId);
+  const isOwnCluster = ({ leaderId, cluster }: MemberAnswer): boolean => {
+    const { members, removedIds } = cluster;
+    if (!marker) return members.some(({ id, name }) => name === memberName && id !== leaderId);
+    // A repair also lists the ID among the removed IDs.
+    const ids = [...members.map(({ id }) => id), ...removedIds];
+    if (!ids.includes(marker.memberId)) return false;
+    // The clusters that a repair has replaced know the ID too, but lack the later entries. The
+    // timeline of a repaired cluster has the ID of that cluster.
+    const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
+    return !hasRepaired(marker) || lineage.includes(marker.clusterId);
+  };
   // The leader may be the original of which this replica is a copy.
   const members = [...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster);
   // A follower may name a leader that has just failed, so the leader itself must answer.
@@ -248,11 +243,17 @@ export function decideForUnusableData(
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };
-  const problem = isDamaged ? 'its data are damaged' : 'its data were refused';
+  const problem = isDamaged ? 'are damaged' : 'are superseded';
+  const kept = 'are kept until the replicas in --join have a leader';
   return {
-    ...wait(`${problem}, and stay until the replicas in --join have a leader: ${error.message}`),
+    ...wait(`the data of this member ${problem}, and ${kept}: ${error.message}`),
     leaderUrls: members.flatMap(
       ({ leaderId, cluster }) => cluster.members.find(({ id }) => id === leaderId)?.peerURLs ?? [],
     ),
   };
+}
+
+/** Whether the cluster of a member was created by a completed repair of that member's data. */
+function hasRepaired({ forced, clusterId }: MemberMarker): boolean {
+  return forced !== undefined && forced.stage !== 'begun' && forced.formerClusterId !== clusterId;
 }

@@ -12,25 +12,37 @@ import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
 import type { Disk } from '../storage/disk.js';
 import type { Handshake } from '../transport/handshake.js';
 import type { JoinHandler } from '../transport/join.js';
-import type { NewIdentity, Policy, Settings } from './decision.js';
+import type { NewIdentity, Policy } from './decision.js';
 import type { DataFolders } from './set-aside.js';
 import type { Discovery } from './survey.js';
 
-/** `Served` is what the owner of the process gets for each member that starts. */
-export interface LifecyclePorts<Served> {
-  readonly settings: Settings;
+/** What all parts of the lifecycle share. */
+export interface Environment {
+  /** The options that do not change while the process runs. */
+  readonly settings: {
+    readonly name: string;
+    readonly zone: string;
+    readonly lostCluster: readonly string[];
+    readonly forceNewCluster: boolean;
+    readonly initialCorruptCheck: boolean;
+    readonly hasWalDir: boolean;
+  };
   /** The result can change while the process runs. */
   readonly policy: () => Policy;
   readonly clock: Clock;
-  /** Milliseconds since 1970. */
-  readonly wallClock: () => number;
   readonly random: Random;
   readonly logger: Logger;
   readonly network: Network;
-  readonly waiting: WaitingPorts;
-  readonly folders: DataFolders;
   /** The revision at which a self-managed cluster begins if this replica bootstraps it. */
   readonly firstRevision: () => number;
+}
+
+/** `Served` is what the owner of the process gets for each member that starts. */
+export interface LifecyclePorts<Served> extends Environment {
+  /** Milliseconds since 1970. */
+  readonly wallClock: () => number;
+  readonly waiting: WaitingPorts;
+  readonly folders: DataFolders;
   /** Finds the address of this machine and opens the data directory, for one start of a member. */
   open(resources: Resources, signal: AbortSignal): Promise<Site<Served>>;
   /** Called each time a member has started, except for the first member. */

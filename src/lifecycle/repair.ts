@@ -19,7 +19,7 @@ import { memberIdsOf } from '../raft/messages.js';
 import { hasQuorum } from '../raft/node.js';
 import type { Disk } from '../storage/disk.js';
 import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
-import { ask, type Discovery } from './survey.js';
+import { allUrls, ask, type Discovery } from './survey.js';
 
 /**
  * Added to the number of the last incarnation. The log may hold later incarnations, if this
@@ -58,7 +58,7 @@ export async function repairIfDue(
   const marker = await readMemberMarker(disk);
   if (!marker?.created) {
     if (trigger === null) return;
-    throw cannotRepair(`no member has its data in ${disk.path}; give the directory of a member`);
+    throw cannotRepair(`${disk.path} contains no data; use the data directory of a member`);
   }
   const { forced } = marker;
   if (forced?.stage === 'done' && trigger === 'flag') {
@@ -87,7 +87,8 @@ async function repair(
   trigger: RepairTrigger | null,
   parts: RepairParts,
 ): Promise<void> {
-  const { disk, logger, newId } = parts;
+  const { disk, logger, newId, describe } = parts;
+  const { memberId } = marker;
   const begun = marker.forced?.stage === 'begun' ? marker.forced : null;
   const clusterId = begun ? marker.clusterId : newId;
   const formerClusterId = begun?.formerClusterId ?? marker.clusterId;
@@ -98,12 +99,17 @@ async function repair(
   const data = await openMemberDisk(identity, disk, { logger, isAlone: true });
   try {
     const { configuration } = new RaftLog(data.loaded.snapshot, data.loaded.entries);
-    if (!memberIdsOf(configuration).includes(marker.memberId)) {
-      throw cannotRepair('the member was removed, or has not received its data; use another one');
+    if (!memberIdsOf(configuration).includes(memberId)) {
+      throw cannotRepair(
+        'the member was removed, or has not received its data; use another member',
+      );
     }
     if (!begun && trigger === 'flag') {
-      const answering = await answeringMembers(data, marker, parts);
-      if (answering.length > 1 && hasQuorum(configuration, (id) => answering.includes(id))) {
+      const { answers } = await ask(allUrls(data.raftStore.knownMembers), describe, memberId);
+      const peers = answers.filter(({ cluster }) => cluster?.clusterId === marker.clusterId);
+      const isAnswering = (voter: bigint) =>
+        voter === memberId || peers.some(({ id }) => id === voter);
+      if (peers.length > 0 && hasQuorum(configuration, isAnswering)) {
         throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
       }
     }
@@ -111,7 +117,7 @@ async function repair(
     // It is recorded before the data change, because a member that is a majority by itself must
     // never use the old cluster id.
     await record('begun');
-    const revision = await keepOnlyMember(data, marker.memberId, clusterId, parts);
+    const revision = await keepOnlyMember(data, memberId, clusterId, parts);
     // The stage `done` keeps the flag from acting again at the next start.
     const hasFlag = trigger === 'flag' || marker.forced?.stage === 'done';
     await record(hasFlag ? 'done' : 'over');
@@ -124,18 +130,6 @@ async function repair(
   } finally {
     await data.close();
   }
-}
-
-/** The ids of this member and of the running members of its cluster. */
-async function answeringMembers(
-  { raftStore }: MemberDisk,
-  { memberId, clusterId }: MemberMarker,
-  { describe }: RepairParts,
-): Promise<bigint[]> {
-  const urls = raftStore.knownMembers.flatMap(({ peerURLs }) => peerURLs);
-  const { answers } = await ask(urls, describe, memberId);
-  const peers = answers.filter(({ cluster }) => cluster?.clusterId === clusterId);
-  return [memberId, ...peers.map(({ id }) => id)];
 }
 
 /**

@@ -5,7 +5,6 @@ import { initialClusterText, initialMemberRecords } from '../config/initial-clus
 import { type Bootstrap, requireBootstrap } from '../config/server-config.js';
 import { hasSameUrls } from '../config/urls.js';
 import type { MemberRecord } from '../kv/members.js';
-import type { RaftkvError } from '../lib/errors.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
 import { majorityOf } from '../lib/voters.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
@@ -21,13 +20,13 @@ import {
   wait,
 } from './decision.js';
 import {
-  candidateOf,
+  toCandidate,
   hasCluster,
   isDirect,
   isEstablished,
   type MemberAnswer,
   type Survey,
-  urlOf,
+  primaryUrl,
 } from './survey.js';
 
 /**
@@ -70,12 +69,11 @@ export function decideStatic(
 /** Looks for signs that a member runs with the data directory or the options of another cluster. */
 export function findStaticConflict(
   state: MemberState,
-  found: Survey,
+  answers: readonly MemberAnswer[],
   policy: StaticPolicy,
-): RaftkvError | null {
+) {
   const { own } = state;
   if (state.hasHadLeader) return null;
-  const answers = found.answers.filter(hasCluster);
   const isBootstrapping = own.cluster.timeline?.isOpen === true && own.firstRevision !== 0;
   return (
     findClusterOfAdded(state, answers, policy) ??
@@ -104,7 +102,7 @@ function findClusterOfAdded(
   state: MemberState,
   answers: readonly MemberAnswer[],
   policy: StaticPolicy,
-): RaftkvError | null {
+) {
   // A repair shortens the member list, so the options only look extended.
   const isRepaired = (state.own.cluster.timeline?.ancestors.length ?? 0) > 0;
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
@@ -129,12 +127,13 @@ function findClusterOfAdded(
 function findWrongDirectory(
   { own, dataPath, runningTimeouts }: MemberState,
   answers: readonly MemberAnswer[],
-): RaftkvError | null {
+) {
   const { clusterId, members } = own.cluster;
   const voters = members.filter(({ isLearner }) => !isLearner);
-  const other = answers.find(({ cluster }) => cluster.clusterId !== clusterId);
+  const others = fromOtherClusters(clusterId, answers);
+  const [other] = others;
   const isLate = runningTimeouts >= LEADERLESS_TIMEOUTS;
-  if (!other || !isLate || !lacksMajority(voters, answers, clusterId)) return null;
+  if (!other || !isLate || !lacksMajority(voters, others)) return null;
   const otherId = formatPaddedId(other.cluster.clusterId);
   return new OtherMemberError(
     `data directory ${dataPath} belongs to member ${formatPaddedId(own.id)} of cluster ` +
@@ -154,10 +153,10 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
     (listed) => listed.id !== memberId && !answers.some(({ id }) => id === listed.id),
   );
   if (silent.length > 0) {
-    const urls = silent.map(urlOf).join(', ');
+    const urls = silent.map(primaryUrl).join(', ');
     return wait(`no answer from ${urls}; all members must answer that they have no data`);
   }
-  const beginning = chooseBeginning([own, ...answers].map(candidateOf));
+  const beginning = chooseBeginning([own, ...answers].map(toCandidate));
   if (beginning.kind === 'empty') return null;
   if (beginning.kind === 'wait') {
     const { problem = '', isUnknown = false } = own.restore ?? {};
@@ -169,10 +168,10 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
   const begun = answers.find(hasCluster);
   if (begun) {
     return wait(
-      `${begun.url} began without ${location}; start it again with an empty data directory`,
+      `${begun.url} started without restoring ${location}; restart it with an empty data directory`,
     );
   }
-  if (beginning.url !== urlOf(own)) return wait(`${beginning.url} restores ${location}`);
+  if (beginning.url !== primaryUrl(own)) return wait(`${beginning.url} is restoring ${location}`);
   return { kind: 'restore', members: initialMemberRecords(members), choice: beginning } as const;
 }
 
@@ -192,7 +191,7 @@ function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }:
 /** Checks that the other members do not belong to a cluster that runs without this one. */
 function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap): void {
   const { memberId, clusterId } = initial;
-  const isOutnumbered = lacksMajority(initial.members, answers, clusterId);
+  const isOutnumbered = lacksMajority(initial.members, fromOtherClusters(clusterId, answers));
   // A member that lags behind, or has no data, reports a lower version than its cluster has.
   const versions = answers.flatMap(({ cluster }) =>
     cluster.clusterId === clusterId ? cluster.commandVersion : [],
@@ -224,8 +223,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
 /**
  * A member that starts late in a running cluster bootstraps nothing, so it ignores other clusters.
  */
-function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint): MemberError | null {
-  const other = answers.find(({ cluster }) => cluster.clusterId !== clusterId);
+function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint) {
+  const [other] = fromOtherClusters(clusterId, answers);
   if (other === undefined || isRunning(answers, clusterId)) return null;
   return new MemberError(
     'MEMBER_CANNOT_JOIN',
@@ -240,16 +239,12 @@ export function isRunning(answers: readonly MemberAnswer[], clusterId: bigint): 
   return answers.some(({ cluster }) => cluster.clusterId === clusterId && isEstablished(cluster));
 }
 
-/**
- * Whether `voters` lack a majority when the voters at whose URLs another cluster answers are
- * excluded.
- */
-function lacksMajority(
-  voters: readonly Pick<MemberRecord, 'peerURLs'>[],
-  answers: readonly MemberAnswer[],
-  clusterId: bigint,
-): boolean {
-  const others = answers.filter(({ cluster }) => cluster.clusterId !== clusterId);
+function fromOtherClusters(clusterId: bigint, answers: readonly MemberAnswer[]) {
+  return answers.filter(({ cluster }) => cluster.clusterId !== clusterId);
+}
+
+/** Whether `voters` lack a majority without those at whose URLs another cluster answers. */
+function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnswer[]): boolean {
   const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
   return voters.length - lost.length < majorityOf(voters.length);
 }
@@ -265,14 +260,14 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
   const members = answers.filter(hasCluster);
   const matching = members.flatMap((answer) => {
     const own = withOwnUrls(answer.cluster, initial);
-    return own && mismatchOf(answer, initial) === null ? { ...answer.cluster, own } : [];
+    return own && describeMismatch(answer, initial) === null ? { ...answer.cluster, own } : [];
   });
   // A member that lags behind may list a former member with the same URLs. If it has the same id,
   // this member has started before.
   const added = matching.find(({ own }) => own.name === '') ?? matching[0];
   if (added === undefined) {
     const reason =
-      members.map((answer) => mismatchOf(answer, initial)).find(Boolean) ??
+      members.map((answer) => describeMismatch(answer, initial)).find(Boolean) ??
       'cannot fetch cluster info from peer urls: could not retrieve cluster information from the ' +
         `given URLs (${gaps.join('; ') || 'no member has data'}); check that their members run, ` +
         'and that this member has the same --peer-secret-file or TLS options';
@@ -288,7 +283,7 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
 }
 
 /** Describes how a member's cluster differs from `--initial-cluster`, using etcd's wording. */
-function mismatchOf(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
+function describeMismatch(answer: MemberAnswer, { members: listed }: Bootstrap): string | null {
   const { members } = answer.cluster;
   const named = members.map((one) => ({ ...one, name: one.name || formatId(one.id) }));
   const mismatch =
@@ -296,13 +291,13 @@ function mismatchOf(answer: MemberAnswer, { members: listed }: Bootstrap): strin
     `which is ${initialClusterText(named)}`;
   if (members.length !== listed.length) return `${mismatch}: member count is unequal`;
   const unlisted = members
-    .toSorted((a, b) => (urlOf(a) < urlOf(b) ? -1 : 1))
+    .toSorted((a, b) => (primaryUrl(a) < primaryUrl(b) ? -1 : 1))
     .find(({ peerURLs }) => !listed.some((one) => hasSameUrls(one.peerURLs, peerURLs)));
   if (unlisted) {
     const member = `${formatId(unlisted.id)}, [${unlisted.peerURLs.join(' ')}]`;
     return `${mismatch}: PeerURLs: no match found for existing member (${member})`;
   }
-  return isDirect(answer) ? null : `another member than the expected one answers at ${answer.url}`;
+  return isDirect(answer) ? null : `an unexpected member answers at ${answer.url}`;
 }
 
 function withOwnUrls(cluster: ClusterDescription, { members, memberId }: Bootstrap) {

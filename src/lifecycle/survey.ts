@@ -1,4 +1,3 @@
-import type { Candidate } from '../backup/restore/offers.js';
 import { asError } from '../lib/errors.js';
 import { Replica } from '../rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
@@ -21,22 +20,22 @@ export interface Discovery {
 export const NO_ANSWER = Replica.decode(Replica.encode({}));
 
 /** A process, and the URL at which it has answered. */
-export interface Answer extends Replica {
+export interface SurveyAnswer extends Replica {
   readonly url: string;
 }
 
-export type MemberAnswer = Answer & { readonly cluster: ClusterDescription };
+export type MemberAnswer = SurveyAnswer & { readonly cluster: ClusterDescription };
 
 /** The result of asking all addresses once. */
 export interface Survey {
   /** One for each other process, even if it answers at several addresses. Sorted by `url`. */
-  readonly answers: readonly Answer[];
+  readonly answers: readonly SurveyAnswer[];
   /** Like `answers`, but only for the discovered addresses. */
-  readonly discovered: readonly Answer[];
+  readonly discovered: readonly SurveyAnswer[];
   /**
    * The answers with the ID of this process: its own answer, and answers from copies of its data.
    */
-  readonly withOwnId: readonly Answer[];
+  readonly withOwnId: readonly SurveyAnswer[];
   /**
    * Describes what the survey could not find out, such as a discovered address that did not answer.
    * Empty if all addresses answered.
@@ -59,11 +58,11 @@ export async function survey(
   let discovered: readonly string[] = [];
   try {
     discovered = await discovery.discover();
-    if (discovered.length === 0) gaps.push('discovery has found no address');
+    if (discovered.length === 0) gaps.push('discovery found no address');
   } catch (thrown) {
-    gaps.push(`discovery has failed: ${asError(thrown).message}`);
+    gaps.push(`discovery failed: ${asError(thrown).message}`);
   }
-  const ask = (url: string): Promise<Answer[]> =>
+  const ask = (url: string): Promise<SurveyAnswer[]> =>
     discovery.describe(url, timeoutMs).then(
       (replica) => [{ ...replica, url }],
       (thrown: unknown) => {
@@ -82,9 +81,9 @@ export async function survey(
   };
 }
 
-/** A survey without discovery. */
+/** A survey of the given URLs, without discovery. */
 export function ask(urls: readonly string[], describe: Discovery['describe'], ownId: bigint) {
-  return survey({ discover: () => Promise.resolve(urls), describe }, ownId);
+  return survey({ discover: async () => urls, describe }, ownId);
 }
 
 /** Whether the network works. While a link is down, the routes show the wrong interface. */
@@ -96,7 +95,7 @@ export function hasAnswers({ answers, withOwnId }: Survey): boolean {
  * Keeps one answer per process and prefers direct answers, because any proxy can forward a call,
  * and a copy of a member answers at a different address than the known one.
  */
-function oneForEach(answers: readonly Answer[]): Answer[] {
+function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
   return preferred
     .filter((answer, place) => place === preferred.findIndex((one) => isSameMember(one, answer)))
@@ -104,18 +103,22 @@ function oneForEach(answers: readonly Answer[]): Answer[] {
 }
 
 /** A copy of a member keeps its id when a repair turns it into a separate cluster. */
-function isSameMember(one: Answer, other: Answer): boolean {
+function isSameMember(one: SurveyAnswer, other: SurveyAnswer): boolean {
   if (one.id !== other.id) return false;
   return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;
 }
 
 /** Whether the process has answered at a URL that it advertises. */
-export function isDirect({ url, peerURLs }: Answer): boolean {
+export function isDirect({ url, peerURLs }: SurveyAnswer): boolean {
   return peerURLs.includes(url);
 }
 
-export function hasCluster(answer: Answer): answer is MemberAnswer {
+export function hasCluster(answer: SurveyAnswer): answer is MemberAnswer {
   return answer.cluster !== undefined;
+}
+
+export function hasLeader({ leaderId }: Replica): boolean {
+  return leaderId !== 0n;
 }
 
 /**
@@ -126,10 +129,15 @@ export function isEstablished({ members, timeline }: ClusterDescription): boolea
   return members.some(({ name }) => name !== '') || (timeline?.id ?? 0n) !== 0n;
 }
 
-export function urlOf({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
+/** The URL by which a process is named and ordered. */
+export function primaryUrl({ peerURLs }: Pick<Replica, 'peerURLs'>): string {
   return peerURLs.toSorted()[0] ?? '';
 }
 
-export function candidateOf(replica: Replica): Candidate {
-  return { url: urlOf(replica), restore: replica.restore };
+export function allUrls(members: readonly Pick<Replica, 'peerURLs'>[]): string[] {
+  return members.flatMap(({ peerURLs }) => peerURLs);
+}
+
+export function toCandidate(replica: Replica) {
+  return { url: primaryUrl(replica), restore: replica.restore };
 }

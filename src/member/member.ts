@@ -415,7 +415,11 @@ export class Member implements MemberApi {
     return announceRepair(this.#parts.context, this.#parts.reporter);
   }
 
+  /** Whether `stopForRepair` was called. */
+  hasAcceptedRepair = false;
+
   stopForRepair(): void {
+    this.hasAcceptedRepair = true;
     const { clock, heartbeatIntervalMs } = this.#parts.context;
     this.#parts.node.halt();
     // `leave` disconnects the clients. The caller must first get its response.

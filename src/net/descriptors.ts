@@ -18,19 +18,13 @@ const MAX_METRICS_CONNECTIONS = 100;
 /** Peer and metrics connections may each use this fraction of all file descriptors. */
 const SMALL_PART = 1 / 16;
 
-/** How many connections each kind of port may have. */
-export interface ConnectionLimits {
-  readonly clients: number;
-  readonly metrics: number;
-  readonly peers: number;
-}
-
 /**
- * Divides the file descriptors of the process. At least a quarter remains for databases, logs and
- * outgoing connections, up to 312. A database that cannot open a file stops the member, so a client
- * that can connect to a port must not be able to cause that.
+ * How many connections each kind of port may have. At least a quarter of the file descriptors
+ * remains for databases, logs and outgoing connections, up to 312. A database that cannot open a
+ * file stops the member, so a client that can connect to a port must not be able to cause that.
  */
-export function connectionLimitsOfProcess(descriptors = descriptorLimit()): ConnectionLimits {
+export function connectionLimitsOfProcess() {
+  const descriptors = descriptorLimit();
   const part = Math.floor(descriptors * SMALL_PART);
   return {
     clients: descriptors - Math.min(MAX_RESERVED, Math.floor(descriptors / 2)),

@@ -1,5 +1,4 @@
 import type { Socket } from 'node:net';
-import { CLOSED_AT_ONCE, START_BYTES } from './protocols.js';
 
 /* Reads and writes the few bytes with which a connection between members begins. */
 
@@ -32,16 +31,6 @@ export function send(socket: Socket, bytes: Buffer): Promise<void> {
       error ? reject(new DisconnectedError(error.message)) : resolve(),
     );
   });
-}
-
-/** Sends the first message, and reads the first START_BYTES of the answer. */
-export async function ask(socket: Socket, message: Buffer): Promise<Buffer> {
-  try {
-    await send(socket, message);
-    return await read(socket, START_BYTES);
-  } catch {
-    throw new Error(socket.errored?.message ?? CLOSED_AT_ONCE);
-  }
 }
 
 /** Reads exactly `size` bytes. What follows stays in the socket. @throws DisconnectedError */

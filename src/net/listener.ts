@@ -1,18 +1,14 @@
-import {
-  type AddressInfo,
-  createServer,
-  type ListenOptions,
-  type Server,
-  type Socket,
-} from 'node:net';
+import { once } from 'node:events';
+import { type AddressInfo, createServer, type Socket } from 'node:net';
+import { IS_WINDOWS } from '../lib/files.js';
 import { resolveHost } from '../lib/names.js';
-import { ListenError, parseListenUrl } from './listen-url.js';
-import { removeLeftOver, requireSocketPath } from './unix-socket.js';
+import { removeLeftOver } from './unix-socket.js';
+import { ListenError, parseEndpoint } from './urls.js';
 
 /** A listener on a port or Unix socket, with its open connections. */
 export interface Listener {
-  /** The URL with the bound port. Port 0 requests a free one. */
-  readonly url: string;
+  /** The bound port, which is a free one if the URL has port 0. It is 0 for a Unix socket. */
+  readonly port: number;
   /** Accepts no more connections. Open connections continue. */
   stop(): void;
   /** Closes the remaining connections. Resolves when all are closed. Call `stop` first. */
@@ -21,6 +17,19 @@ export interface Listener {
 
 /** Idle time after which TCP keepalive checks the connection. */
 const KEEPALIVE_MS = 300_000;
+/** Some versions of Node.js cut off a longer path without an error. */
+const MAX_PATH_BYTES = process.platform === 'linux' ? 107 : 103;
+
+/** Explanations for the error codes of the system. */
+const REASONS: Readonly<Record<string, string>> = {
+  EADDRINUSE:
+    'the port is in use (EADDRINUSE); stop the process that holds it or choose another port',
+  EACCES: 'not permitted (EACCES); choose a port above 1023',
+  EADDRNOTAVAIL:
+    'this machine has no such address (EADDRNOTAVAIL); choose one of its own, or 0.0.0.0 for all',
+  ENOTFOUND: 'the host name cannot be resolved (ENOTFOUND); choose an IP address of this machine',
+  EAI_AGAIN: 'the host name cannot be resolved (EAI_AGAIN); choose an IP address of this machine',
+};
 
 /**
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
@@ -33,10 +42,14 @@ const KEEPALIVE_MS = 300_000;
 export async function listen(
   url: string,
   onConnection: (socket: Socket) => void,
-  limit: { take(socket: Socket): boolean; release(socket: Socket): void } | null = null,
+  limit?: { take(socket: Socket): boolean; release(socket: Socket): void },
   signal?: AbortSignal,
 ): Promise<Listener> {
-  const place = parseListenUrl(url);
+  const endpoint = parseEndpoint(url);
+  if (endpoint === null) {
+    throw new ListenError(url, 'expected http://host:port, such as http://127.0.0.1:2379');
+  }
+  const { path, host, port } = endpoint;
   const sockets = new Set<Socket>();
   const options = { noDelay: true, keepAlive: true, keepAliveInitialDelay: KEEPALIVE_MS };
   const server = createServer(options, (socket) => {
@@ -51,25 +64,25 @@ export async function listen(
     });
     onConnection(socket);
   });
-  if ('path' in place) {
-    requireSocketPath(place.path, url);
-    await removeLeftOver(place.path, url);
+  if (path) {
+    requireSocketPath(path, url);
+    await removeLeftOver(path, url);
   }
   try {
-    await bound(
-      server,
-      'path' in place ? place : { host: await addressToBind(place.host, signal), port: place.port },
-    );
+    const at = path ? { path } : { host: await addressToBind(host, signal), port };
+    // Otherwise the workers of node:cluster would share the port, each with a member of its own.
+    await once(server.listen({ ...at, exclusive: true }), 'listening');
   } catch (cause) {
     signal?.throwIfAborted();
-    throw new ListenError(`cannot listen on ${url}: ${reasonOf(cause as Error)}`, { cause });
+    const { code = '', message } = cause as NodeJS.ErrnoException;
+    throw new ListenError(url, REASONS[code] ?? message, { cause });
   }
+  // Accepting can fail later, for example without free file descriptors. That connection is lost,
+  // but the listener continues.
+  server.on('error', () => undefined);
   const closed = new Promise<void>((resolve) => server.once('close', resolve));
   return {
-    url:
-      'path' in place
-        ? url
-        : `${place.scheme}://${place.shown}:${(server.address() as AddressInfo).port}`,
+    port: path ? 0 : (server.address() as AddressInfo).port,
     stop: () => server.close(),
     destroy() {
       for (const socket of sockets) socket.destroy();
@@ -88,12 +101,12 @@ export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean
   return remoteAddress === undefined && localAddress !== undefined;
 }
 
-/** Listens for a moment. Resolves to the URL with the bound port. @throws ListenError */
-export async function assertCanListen(url: string, signal?: AbortSignal): Promise<string> {
-  const listener = await listen(url, (socket) => socket.destroy(), null, signal);
+/** Listens for a moment. Resolves to the bound port. @throws ListenError */
+export async function assertCanListen(url: string, signal?: AbortSignal): Promise<number> {
+  const listener = await listen(url, (socket) => socket.destroy(), undefined, signal);
   listener.stop();
   await listener.destroy();
-  return listener.url;
+  return listener.port;
 }
 
 /**
@@ -110,41 +123,11 @@ export async function addressToBind(
   return host === '0.0.0.0' || host === '::' ? undefined : (await resolveHost(host, signal))[0];
 }
 
-function bound(server: Server, at: ListenOptions): Promise<void> {
-  return new Promise((resolve, reject) => {
-    server.once('error', reject);
-    // Otherwise the workers of node:cluster would share the port, each with a member of its own.
-    server.listen({ ...at, exclusive: true }, () => {
-      server.removeAllListeners('error');
-      // Accepting can fail later, for example without free file descriptors. That connection is
-      // lost, but the listener continues.
-      server.on('error', () => undefined);
-      resolve();
-    });
-  });
-}
-
-function reasonOf(error: NodeJS.ErrnoException): string {
-  switch (error.code) {
-    case 'EADDRINUSE':
-      return (
-        'the port is in use (EADDRINUSE); ' +
-        'stop the process that holds it or choose another port'
-      );
-    case 'EACCES':
-      return 'not permitted (EACCES); choose a port above 1023';
-    case 'EADDRNOTAVAIL':
-      return (
-        'this machine has no such address (EADDRNOTAVAIL); choose one of its own, ' +
-        'or 0.0.0.0 for all'
-      );
-    case 'ENOTFOUND':
-    case 'EAI_AGAIN':
-      return (
-        `the host name cannot be resolved (${error.code}); ` +
-        'choose an IP address of this machine'
-      );
-    default:
-      return error.message;
+function requireSocketPath(path: string, url: string): void {
+  if (IS_WINDOWS) {
+    throw new ListenError(url, 'Node.js has no Unix sockets on Windows; use http://127.0.0.1:PORT');
+  }
+  if (Buffer.byteLength(path) > MAX_PATH_BYTES) {
+    throw new ListenError(url, `a socket path may have ${MAX_PATH_BYTES} bytes; use a shorter one`);
   }
 }

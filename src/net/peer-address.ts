@@ -1,3 +1,5 @@
+import { isIP } from 'node:net';
+
 interface Ends {
   readonly remoteAddress?: string | undefined;
   readonly remotePort?: number | undefined;
@@ -8,15 +10,20 @@ export function unmapped(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)/i, '');
 }
 
+/** The short form of an IPv6 address. Any other host stays as it is. */
+export function shortHost(host: string): string {
+  return isIP(host) === 6 ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host;
+}
+
 /** The IP address of the client. Undefined for a Unix socket. */
-export function remoteAddressOf({ remoteAddress }: Ends): string | undefined {
+export function remoteIp({ remoteAddress }: Ends): string | undefined {
   return remoteAddress && unmapped(remoteAddress);
 }
 
 /** The address of the client: `10.0.0.7:51234`, `[2001:db8::7]:51234`, or `@` for a Unix socket. */
-export function addressOf(connection: object): string {
+export function formatRemoteAddress(connection: object): string {
   const { remotePort } = connection as Ends;
-  const remoteAddress = remoteAddressOf(connection);
+  const remoteAddress = remoteIp(connection);
   if (remoteAddress === undefined) return '@';
   return `${remoteAddress.includes(':') ? `[${remoteAddress}]` : remoteAddress}:${remotePort ?? 0}`;
 }

@@ -1,4 +1,4 @@
-/** `protocolOf` needs this many bytes at most, and no message from a peer is shorter. */
+/** `detectProtocol` needs this many bytes at most, and no message from a peer is shorter. */
 export const START_BYTES = 8;
 
 /** TLS records: an alert, or a handshake (RFC 8446, 5.1). */
@@ -9,7 +9,7 @@ const HTTP1 = /^(HTTP\/1\.|(GET|HEAD|POST|PUT|DELETE|OPTIONS) [/*h])/;
 const HTTP2_SETTINGS = /^0000..0400000000/;
 
 /** Recognizes the first bytes of a connection, to explain why the other end is not a member. */
-export function protocolOf(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | null {
+export function detectProtocol(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | null {
   const [type = 0, major, minor = Infinity, lengthHigh = Infinity] = start;
   const isRecord = TLS_RECORDS.includes(type) && major === TLS_MAJOR_VERSION;
   if (isRecord && minor <= 4 && lengthHigh <= 0x40) return 'TLS';
@@ -27,19 +27,16 @@ export const CLOSED_AT_ONCE =
   'the peer closed the connection without an answer; see its log: ' +
   'it may expect TLS (https://), another certificate, or a secret';
 
+const WRONG_ANSWERS = {
+  'HTTP/1.1': ANSWERS_IN_HTTP1,
+  TLS: 'the peer expects TLS; use https:// in its peer URL',
+  'HTTP/2':
+    'the peer answers in HTTP/2 without using the secret: it is a proxy or another ' +
+    'program; a proxy between members must forward TCP',
+};
+
 /** Why an answer that begins with these bytes is not from a member. Null if that is unknown. */
 export function wrongAnswerReason(start: Buffer): string | null {
-  switch (protocolOf(start)) {
-    case 'HTTP/1.1':
-      return ANSWERS_IN_HTTP1;
-    case 'TLS':
-      return 'the peer expects TLS; use https:// in its peer URL';
-    case 'HTTP/2':
-      return (
-        'the peer answers in HTTP/2 without using the secret: it is a proxy or another ' +
-        'program; a proxy between members must forward TCP'
-      );
-    case null:
-      return null;
-  }
+  const protocol = detectProtocol(start);
+  return protocol && WRONG_ANSWERS[protocol];
 }

@@ -7,7 +7,7 @@ import { parseAddress } from '../config/self-management.js';
 import { type Resolver, systemResolver } from '../config/srv.js';
 import { type HostPort, isLoopback, withHost } from '../config/urls.js';
 import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
-import { onAbort } from '../lib/on-abort.js';
+import { within } from '../net/within.js';
 
 /**
  * How long discovery waits for one name. A name that DNS does not answer for must not delay the
@@ -38,9 +38,16 @@ export async function discoverAddresses(
   signal: AbortSignal,
   resolver: Pick<Resolver, 'addresses'> = systemResolver,
 ): Promise<Discovered[]> {
+  /** Empty if the host has no address, or if none is known yet. */
+  const lookUp = async (host: string) => {
+    const lookup = resolver.addresses(host, signal).catch(() => []);
+    const recorded = lookup.then((addresses) => lastResults.set(host, addresses));
+    await within(NAME_WAIT_MS, recorded, signal);
+    return lastResults.get(host) ?? [];
+  };
   const resolve = async (entry: string): Promise<Discovered[]> => {
     const at = parseAddress('discover', entry, own.isSecure);
-    const all = at.socketPath === null ? await addressesOf(at.host, resolver, signal) : [];
+    const all = at.socketPath === null ? await lookUp(at.host) : [];
     // A replica with addresses of both families may listen on only one of them.
     const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
     const hosts = preferred.length > 0 ? preferred : all;
@@ -48,47 +55,10 @@ export async function discoverAddresses(
     return places.map((place) => ({ ...place, name: at.host || 'localhost' }));
   };
   const resolveAll = async () => (await Promise.all((await entries()).map(resolve))).flat();
-  return new Promise((done, fail) => {
-    const late = new Error(`no result within ${DISCOVERY_TIMEOUT_MS / 1000} s`);
-    const timer = setTimeout(() => fail(late), DISCOVERY_TIMEOUT_MS).unref();
-    const removeListener = onAbort(signal, () => fail(new Error('this replica is stopping')));
-    void resolveAll()
-      .then(done, fail)
-      .finally(() => {
-        clearTimeout(timer);
-        removeListener();
-      });
-  });
-}
-
-/**
- * Throws for a name that discovery could not resolve. A connection to it might still succeed, but
- * would reach only one of its replicas, and hide that the others were not asked.
- */
-export function assertResolved(at: Discovered | undefined): void {
-  if (at?.socketPath === null && isIP(at.host) === 0) {
-    throw new Error('the name has no address, or DNS does not answer');
-  }
-}
-
-/** Empty if the host has no address, or if none is known yet. */
-async function addressesOf(
-  host: string,
-  resolver: Pick<Resolver, 'addresses'>,
-  signal: AbortSignal,
-): Promise<readonly string[]> {
-  await new Promise<void>((done) => {
-    const timer = setTimeout(done, NAME_WAIT_MS);
-    void resolver
-      .addresses(host, signal)
-      .catch(() => [])
-      .then((addresses) => {
-        lastResults.set(host, addresses);
-        clearTimeout(timer);
-        done();
-      });
-  });
-  return lastResults.get(host) ?? [];
+  const found = await within(DISCOVERY_TIMEOUT_MS, resolveAll(), signal);
+  if (signal.aborted) throw new Error('this replica is stopping');
+  if (found === null) throw new Error(`no result within ${DISCOVERY_TIMEOUT_MS / 1000} s`);
+  return found;
 }
 
 /**
@@ -112,7 +82,18 @@ export async function routedAddress(replicas: readonly HostPort[]): Promise<stri
   // The name of this machine often resolves to a loopback address here, but not elsewhere.
   const remote = replicas.filter(({ host }) => !isLoopback(host));
   const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
-  return target ? sourceAddress(target).catch(() => null) : null;
+  if (!target) return null;
+  // Connecting a datagram socket selects a route, and sends nothing.
+  const socket = createSocket(isIP(target.host) === 6 ? 'udp6' : 'udp4');
+  try {
+    socket.connect(target.port, target.host);
+    await once(socket, 'connect');
+    return socket.address().address;
+  } catch {
+    return null;
+  } finally {
+    socket.close();
+  }
 }
 
 /** False if that is unknown, for example because the process has no file descriptor left. */
@@ -123,17 +104,5 @@ export function hasLostAddress(host: string): boolean {
     );
   } catch {
     return false;
-  }
-}
-
-/** Connecting a datagram socket selects a route, and sends nothing. */
-async function sourceAddress({ host, port }: HostPort): Promise<string> {
-  const socket = createSocket(isIP(host) === 6 ? 'udp6' : 'udp4');
-  try {
-    socket.connect(port, host);
-    await once(socket, 'connect');
-    return socket.address().address;
-  } finally {
-    socket.close();
   }
 }

@@ -7,130 +7,104 @@ import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { type HostPort, urlsOf, withPort } from '../config/urls.js';
-import type { Logger } from '../lib/logger.js';
+import type { Resources } from '../lib/resources.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
 import type { MetricsSources } from '../metrics/metrics.js';
-import {
-  type ConnectionLimits,
-  connectionLimitsOfProcess,
-  descriptorLimit,
-  MIN_DESCRIPTORS,
-} from '../net/descriptors.js';
+import { connectionLimitsOfProcess, descriptorLimit, MIN_DESCRIPTORS } from '../net/descriptors.js';
 import { assertCanListen } from '../net/listener.js';
 import { CallMeters } from '../rpc/call-meters.js';
 import type { ServiceTable } from '../rpc/handlers.js';
-import type { ServerTls } from '../tls/port-tls.js';
+import { API, type Setup } from './keys.js';
 
 /** What the listeners serve. */
 export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connections' | 'health'> {
   readonly member: Member;
   readonly tables: readonly ServiceTable[];
-  /** For https URLs. */
-  readonly tls: ServerTls | null;
-  readonly logger: Logger;
   readonly budget: MemoryBudget;
   /** gRPC requests wait until it resolves. HTTP requests do not. */
   readonly serving: Promise<void>;
 }
 
-/** The URLs have the actual ports. */
-export interface ClientListeners {
-  readonly clientUrls: readonly string[];
-  /** Empty unless `--listen-client-http-urls` is set. */
-  readonly httpUrls: readonly string[];
-  /** The member's metrics without the process metrics, available even if the member has no port. */
-  readonly metrics: () => Promise<string>;
-  /** Closes the client connections, so that clients use another member. Metrics stay available. */
-  readonly disconnectClients: () => Promise<unknown>;
-}
-
 /**
  * Starts the servers for gRPC, HTTP and metrics. An embedded member may have none of them, and does
  * not load their modules.
- * @param onOpened called with a function that closes a server
+ *
  * @throws ListenError
  */
 export async function openClientListeners(
-  config: ServerConfig,
+  setup: Setup,
   parts: ListenerParts,
-  onOpened: (close: () => unknown) => void,
-): Promise<ClientListeners> {
-  const { listenClientUrls, listenMetricsUrls, listenClientHttpUrls } = config;
-  const { member, tables, tls, logger, budget, serving } = parts;
+  resources: Resources,
+) {
+  const { config, clientTls } = setup;
+  const { listenClientHttpUrls, shutdownGraceMs } = config;
+  const { member, tables, budget, serving } = parts;
+  const logger = setup.logger.child(API);
   const calls = new CallMeters(config.metrics === 'extensive');
   const limits = connectionLimits();
   const connections = new ConnectionBudget(limits.clients);
   const health = { successes: 0, failures: 0 };
   const sources = { ...parts, calls, connections, health };
-  const withoutPorts: ClientListeners = {
-    clientUrls: [],
-    httpUrls: [],
-    metrics: async () => (await import('../metrics/metrics.js')).memberMetrics(sources),
-    disconnectClients: () => Promise.resolve(),
-  };
-  if (clientSideUrls(config).length === 0) return withoutPorts;
+  const metrics = async () => (await import('../metrics/metrics.js')).memberMetrics(sources);
+  if (clientSideUrls(config).length === 0) {
+    return { metrics, clientUrls: [], httpUrls: [], disconnectClients: null };
+  }
 
   const [{ metricsPage }, { Gateway }, { consolePages }] = await Promise.all([
     import('../metrics/metrics.js'),
     import('../api/gateway/gateway.js'),
     import('../api/http/console.js'),
   ]);
-  const metrics = metricsPage(sources);
-  const routes = { member, logger, version: VERSION, metrics, health, access: httpAccess(config) };
+  const access = httpAccess(config);
+  const routes = {
+    member,
+    logger,
+    version: VERSION,
+    metrics: metricsPage(sources),
+    health,
+    access,
+  };
+  const port = { tls: clientTls?.server ?? null, connections, budget, logger };
 
   const metricsServer = await listenForHttp({
-    listenUrls: urlsOf(listenMetricsUrls),
+    ...port,
+    listenUrls: urlsOf(config.listenMetricsUrls),
     http: metricsRoutes(routes),
-    tls,
     connections: new ConnectionBudget(limits.metrics),
-    budget,
-    logger,
   });
-  onOpened(() => metricsServer.close(0));
+  resources.add(() => metricsServer.close(0));
 
-  const shared = {
-    tables,
-    maxRequestBytes: config.maxRequestBytes,
-    meters: calls,
-    logger,
-    serving,
-  };
-  const gateway = new Gateway(shared);
+  const grpc = { tables, maxRequestBytes: config.maxRequestBytes, meters: calls, logger, serving };
+  const gateway = new Gateway(grpc);
   const console = config.console === 'off' ? null : consolePages(config.console);
   // The console uses the JSON API.
-  const pages = httpRoutes(config.enableGrpcGateway ? { ...routes, gateway, console } : routes);
-  const isApart = listenClientHttpUrls.length > 0;
-  const pagesServer = await listenForHttp({
+  const http = httpRoutes(config.enableGrpcGateway ? { ...routes, gateway, console } : routes);
+  const httpServer = await listenForHttp({
+    ...port,
     listenUrls: urlsOf(listenClientHttpUrls),
-    http: pages,
-    tls,
-    connections,
-    budget,
-    logger,
+    http,
   });
-  onOpened(() => pagesServer.close(0));
+  resources.add(() => httpServer.close(0));
   const server = await listenForClients({
-    ...shared,
-    connections,
-    budget,
-    listenUrls: urlsOf(listenClientUrls),
-    tls,
-    http: isApart ? servedElsewhere(VERSION) : pages,
+    ...port,
+    ...grpc,
+    listenUrls: urlsOf(config.listenClientUrls),
+    http: listenClientHttpUrls.length > 0 ? servedElsewhere(VERSION) : http,
     onDrain: () => gateway.drain(),
     maxConcurrentStreams: config.maxConcurrentStreams,
     keepaliveIntervalMs: config.grpcKeepaliveIntervalMs,
     keepaliveTimeoutMs: config.grpcKeepaliveTimeoutMs,
     keepaliveMinTimeMs: config.grpcKeepaliveMinTimeMs,
   });
-  const { shutdownGraceMs } = config;
+  /** Closes the client connections, so that clients use another member. Metrics stay available. */
   const disconnectClients = () =>
-    Promise.all([server.close(shutdownGraceMs), pagesServer.close(shutdownGraceMs)]);
-  onOpened(disconnectClients);
+    Promise.all([server.close(shutdownGraceMs), httpServer.close(shutdownGraceMs)]);
+  resources.add(disconnectClients);
   return {
-    ...withoutPorts,
+    metrics,
     clientUrls: server.addresses,
-    httpUrls: pagesServer.addresses,
+    httpUrls: httpServer.addresses,
     disconnectClients,
   };
 }
@@ -144,27 +118,9 @@ export function httpAccess(config: ServerConfig): HttpAccess {
   };
 }
 
-/** @throws ListenError when a port to listen on is in use */
-export async function requireFreePorts(config: ServerConfig, signal?: AbortSignal): Promise<void> {
-  for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {
-    await assertCanListen(url, signal);
-  }
-}
-
 /** Replaces port 0 by a free port, in URLs to listen on and in the advertised client URLs. */
 export async function chooseFreePorts(config: ServerConfig): Promise<ServerConfig> {
-  // Client URLs with the same host share a port, because they differ only in their scheme.
-  const portOfHost = new Map<string, number>();
-  const listenClientUrls: HostPort[] = [];
-  for (const at of config.listenClientUrls) {
-    if (!needsPort(at)) {
-      listenClientUrls.push(at);
-    } else {
-      const port = portOfHost.get(at.host) ?? (await freePort(at.url));
-      portOfHost.set(at.host, port);
-      listenClientUrls.push(withPort(at, port));
-    }
-  }
+  const listenClientUrls = await withFreePorts(config.listenClientUrls);
   const advertiseClientUrls = config.advertiseClientUrls.map((url, position) => {
     const port = listenClientUrls[position]?.port ?? 0;
     return needsPort(url) && port !== 0 ? withPort(url, port) : url;
@@ -182,14 +138,11 @@ function needsPort({ port, socketPath }: HostPort): boolean {
   return port === 0 && socketPath === null;
 }
 
-async function withFreePorts(urls: readonly HostPort[]): Promise<readonly HostPort[]> {
-  const found: HostPort[] = [];
-  for (const at of urls) found.push(needsPort(at) ? withPort(at, await freePort(at.url)) : at);
-  return found;
-}
-
-async function freePort(url: string): Promise<number> {
-  return Number(new URL(await assertCanListen(url)).port);
+async function withFreePorts(urls: readonly HostPort[]): Promise<HostPort[]> {
+  // URLs with the same host share a port, because they differ only in their scheme.
+  const ports = new Map<string, number>();
+  for (const { url, host } of urls.filter(needsPort)) ports.set(host, await assertCanListen(url));
+  return urls.map((at) => (needsPort(at) ? withPort(at, ports.get(at.host) ?? 0) : at));
 }
 
 export function requireDescriptors(): void {
@@ -205,7 +158,7 @@ export function requireDescriptors(): void {
  * Limits connections by file descriptors and by heap size, because idle connections are not charged
  * to the memory budget.
  */
-export function connectionLimits(): ConnectionLimits {
+export function connectionLimits() {
   const limits = connectionLimitsOfProcess();
   return { ...limits, clients: Math.min(limits.clients, heapLimits().connections) };
 }

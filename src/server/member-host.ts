@@ -1,33 +1,27 @@
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
-import type { AuditLog } from '../api/interceptors/audit-log.js';
 import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { urlsOf } from '../config/urls.js';
+import { hasSameUrls, urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
 import { CACHE_BYTES, MAX_UNFLUSHED_BYTES, MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
 import type { NewIdentity } from '../lifecycle/decision.js';
 import type { MemberHost } from '../lifecycle/ports.js';
+import { allUrls } from '../lifecycle/survey.js';
 import type { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
 import { connectionLimitsOfProcess } from '../net/descriptors.js';
-import type { MemberId } from '../raft/messages.js';
 import { defaultRaftOptions } from '../raft/options.js';
 import type { ServiceTable } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import type { openDataDirectory } from '../storage/leveldb/level-disk.js';
-import { isSecureUrl } from '../tls/listeners.js';
 import type { Handshake } from '../transport/handshake.js';
-import type { JoinHandler } from '../transport/join.js';
-import { PeerMeters } from '../transport/peer-meters.js';
-import { PEER_URL } from '../transport/peer-urls.js';
 import { startPeerServer } from '../transport/server.js';
 import { GrpcTransport } from '../transport/transport.js';
-import { logIgnoredOptions } from './ignored-options.js';
+import { API, openPeerTls, TRANSPORT } from './keys.js';
 import { serveClients } from './serve-clients.js';
-import { API, type Startup, TRANSPORT } from './startup.js';
-import { openPeerTls } from './tls.js';
+import type { Startup } from './startup.js';
 
 const MIN_LARGEST_REQUESTS = 16;
 
@@ -40,7 +34,6 @@ export interface Served {
   /** URLs with the actual ports. A list is empty if there is no listener of its kind. */
   readonly clientUrls: readonly string[];
   readonly httpUrls: readonly string[];
-  readonly peerUrls: readonly string[];
   /**
    * Resolves when the member has published its name and client URLs, and has applied all entries
    * that were committed before. In a self-managed cluster it also waits until the member has been
@@ -50,7 +43,7 @@ export interface Served {
   /** The member's metrics without the process metrics, in the Prometheus text format. */
   readonly metrics: () => Promise<string>;
   /** Whether a peer has answered recently. */
-  readonly reaches: (peer: MemberId) => boolean;
+  readonly reaches: (peer: bigint) => boolean;
   /** Reopens the audit log, after it was rotated. */
   reopenFiles(): void;
 }
@@ -64,7 +57,7 @@ export async function prepareMember(
 ): Promise<MemberHost<Served>> {
   const { config, logger, resources, network, secret } = startup;
   if (hasData && config.restoreFrom !== null) {
-    logger.info({}, 'restoring no backup, because the member has data');
+    logger.info({}, 'ignoring --restore-from, because the member has data');
   }
   if (containerLimit() < MIN_CONTAINER_BYTES) {
     const sizes = { limitBytes: containerLimit(), neededBytes: MIN_CONTAINER_BYTES };
@@ -73,11 +66,9 @@ export async function prepareMember(
   const audit = await openAudit(config, logger);
   resources.add(() => audit?.close());
   let attached: { readonly member: Member; readonly handshake: Handshake };
-  const meters = new PeerMeters();
   const transport = new GrpcTransport({
     memberId: identity.memberId,
     logger: logger.child(TRANSPORT),
-    meters,
     secret,
     get tls() {
       return network.tls?.client ?? null;
@@ -103,30 +94,35 @@ export async function prepareMember(
     },
     async attach(member, handshake) {
       attached = { member, handshake };
-      const urls = member.peersAndSelf().flatMap(({ peerURLs }) => peerURLs);
-      network.tls ??= await openPeerTls(config, urls, logger.child(TRANSPORT));
+      network.tls ??= await openPeerTls(config, allUrls(member.peersAndSelf()), logger);
     },
     setPeers: (peers) => transport.setPeers(peers),
     async serve(member, answers, signals) {
-      if (hasData && config.selfManagement === null) logIgnoredOptions(config, member, logger);
+      if (hasData && config.selfManagement === null) logIgnoredUrls(config, member, logger);
       const budget = clientBudget(config, member, logger.child(API));
       const peerServer = await startPeerServer(transport, {
         listenUrls: peerListenUrls(config, member),
         tls: network.tls?.server ?? null,
         handler: member.peerHandler,
         describeCluster: () => (member.members().length > 0 && answers.describe().cluster) || null,
-        join: config.selfManagement ? checkingUrls(answers) : undefined,
+        join: config.selfManagement ? answers : undefined,
         maxConnections: connectionLimitsOfProcess().peers,
         budget,
       });
       resources.add(() => peerServer.close());
-      const parts = { member, budget, audit, disk: directory.meters, peers: meters, ...signals };
+      const parts = {
+        member,
+        budget,
+        audit,
+        disk: directory.meters,
+        peers: transport.meters,
+        ...signals,
+      };
       return {
         ...(await serveClients(startup, parts)),
         member,
         budget,
-        peerUrls: peerServer.addresses,
-        reaches: (peer) => meters.of(peer).isActive,
+        reaches: (peer) => transport.meters.of(peer).isActive,
         reopenFiles: () => audit?.reopen(),
       };
     },
@@ -140,21 +136,15 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
   return members.find(({ id }) => id === member.memberId)?.peerURLs ?? [];
 }
 
-/** Refuses to admit a replica whose URLs the members could not use. */
-function checkingUrls(answers: JoinHandler): JoinHandler {
-  return {
-    describe: () => answers.describe(),
-    async admit(args) {
-      const { peerURLs } = args;
-      if (peerURLs.length === 0 || !peerURLs.every((url) => PEER_URL.test(url))) {
-        throw new Error('its peer URLs are not valid');
-      }
-      if (answers.describe().peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
-        throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
-      }
-      return answers.admit(args);
-    },
-  };
+/** A static member keeps the peer URLs in the member list, whatever its options say. */
+function logIgnoredUrls(config: ServerConfig, member: Member, logger: Logger): void {
+  const given = urlsOf(config.initialAdvertisePeerUrls);
+  const stored = member.members().find(({ id }) => id === member.memberId)?.peerURLs;
+  if (stored === undefined || hasSameUrls(given, stored)) return;
+  logger.info(
+    { given, stored },
+    'ignoring --initial-advertise-peer-urls; change the peer URLs with `raftkv member update`',
+  );
 }
 
 /**
@@ -171,10 +161,7 @@ function mayBeAbsent(member: Member, peer: bigint): boolean {
 }
 
 /** The module is loaded only when it is used. @throws AuditFileError */
-async function openAudit(
-  { auditLog, name }: ServerConfig,
-  logger: Logger,
-): Promise<AuditLog | null> {
+async function openAudit({ auditLog, name }: ServerConfig, logger: Logger) {
   if (auditLog === null) return null;
   const { AuditLog } = await import('../api/interceptors/audit-log.js');
   return AuditLog.open({ path: auditLog, member: name, logger });

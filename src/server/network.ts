@@ -1,25 +1,27 @@
-import { ConfigError } from '../config/errors.js';
+import { isIP } from 'node:net';
 import type { ServerConfig } from '../config/server-config.js';
 import { type HostPort, isWildcard, urlsOf, withHost } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import type { Network } from '../lifecycle/ports.js';
 import { DESCRIBE_TIMEOUT_MS, type Discovery } from '../lifecycle/survey.js';
-import type { AdmitArgs, Replica } from '../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
-import type { PortTls } from '../tls/port-tls.js';
-import type { PeerSecurity } from '../transport/dial.js';
-import { askReplica, askStaticMember, requestAdmission } from '../transport/join.js';
+import type { AdmitArgs } from '../rpc/generated/raftkv.join.js';
 import {
-  assertResolved,
+  ADMIT_TIMEOUT_MS,
+  askReplica,
+  askStaticMember,
+  requestAdmission,
+} from '../transport/join.js';
+import {
   discoverAddresses,
   type Discovered,
   hasLostAddress,
   ownAddress,
   routedAddress,
 } from './addresses.js';
-import type { Ports, Waiting } from './waiting.js';
+import { otherPeerUrls, type Setup } from './keys.js';
+import type { Waiting } from './waiting.js';
 
-const ADDRESS_PAUSE_MS = 1_000;
+const ADDRESS_RETRY_MS = 1_000;
 const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
   'to start sooner, set the peer URL to advertise';
@@ -27,19 +29,19 @@ const NO_ADDRESS =
 /** How a process finds the others, and calls them outside of consensus. */
 export class PeerNetwork implements Network {
   /** Replaced when only the member's stored data show that its peers use TLS. */
-  tls: PortTls | null;
-  readonly #ask: typeof askReplica;
+  tls: Setup['peerTls'];
+  readonly #ask;
   #discovered: readonly Discovered[] = [];
   /** The address that the process advertises, unless the options name one. */
   #derivedHost: string | null = null;
 
   /** @param entries returns the entries of `--join` */
   constructor(
-    private readonly ports: Ports,
+    private readonly setup: Setup,
     private readonly entries: () => Promise<readonly string[]>,
   ) {
-    this.tls = ports.peerTls;
-    this.#ask = ports.config.selfManagement ? askReplica : askStaticMember;
+    this.tls = setup.peerTls;
+    this.#ask = setup.config.selfManagement ? askReplica : askStaticMember;
   }
 
   /**
@@ -49,7 +51,7 @@ export class PeerNetwork implements Network {
    * @throws the reason of the signal
    */
   async advertise(waiting: Waiting, signal: AbortSignal): Promise<ServerConfig> {
-    const { config, logger } = this.ports;
+    const { config, logger } = this.setup;
     const given = config.initialAdvertisePeerUrls.find((at) => !isWildcard(at.host))?.host;
     if (given === undefined) this.#derivedHost = await this.#awaitAddress(waiting, signal);
     const host = (given ?? this.#derivedHost) || 'localhost';
@@ -68,35 +70,40 @@ export class PeerNetwork implements Network {
   }
 
   discovery(signal: AbortSignal): Discovery {
-    const { config } = this.ports;
+    const { config } = this.setup;
     const isStatic = config.selfManagement === null;
     return {
       discover: async () => (isStatic ? otherPeerUrls(config) : urlsOf(await this.#find(signal))),
       describe: async (url, timeoutMs = DESCRIBE_TIMEOUT_MS) => {
-        assertResolved(this.#discovered.find((at) => at.url === url));
-        return this.#ask(url, this.#securityFor(url), timeoutMs, signal);
+        const at = this.#discovered.find((one) => one.url === url);
+        // A connection to a name that discovery could not resolve might still succeed. But it would
+        // reach only one of the replicas, and hide that the others were not asked.
+        if (at?.socketPath === null && isIP(at.host) === 0) {
+          throw new Error('the name has no address, or DNS does not answer');
+        }
+        return this.#ask({ ...this.#callTo(url, signal), timeoutMs });
       },
     };
   }
 
-  describePeer(url: string, signal: AbortSignal): Promise<Replica> {
-    const security = { ...this.#securityFor(url), serverName: undefined };
-    return this.#ask(url, security, DESCRIBE_TIMEOUT_MS, signal);
+  describePeer(url: string, signal: AbortSignal) {
+    const call = this.#callTo(url, signal);
+    return this.#ask({ ...call, serverName: undefined, timeoutMs: DESCRIBE_TIMEOUT_MS });
   }
 
-  admit(url: string, args: AdmitArgs, signal: AbortSignal): Promise<ClusterDescription> {
-    return requestAdmission(url, this.#securityFor(url), args, signal);
+  admit(url: string, args: AdmitArgs, signal: AbortSignal) {
+    return requestAdmission({ ...this.#callTo(url, signal), timeoutMs: ADMIT_TIMEOUT_MS }, args);
   }
 
   async #find(signal: AbortSignal): Promise<readonly Discovered[]> {
-    const [own] = this.ports.config.listenPeerUrls as [HostPort];
+    const [own] = this.setup.config.listenPeerUrls as [HostPort];
     this.#discovered = await discoverAddresses(this.entries, own, signal);
     return this.#discovered;
   }
 
-  #securityFor(url: string): PeerSecurity {
+  #callTo(url: string, signal: AbortSignal) {
     const serverName = this.#discovered.find((at) => at.url === url)?.name;
-    return { tls: this.tls?.client, secret: this.ports.secret, serverName };
+    return { url, signal, tls: this.tls?.client, secret: this.setup.secret, serverName };
   }
 
   async #awaitAddress(waiting: Waiting, signal: AbortSignal): Promise<string> {
@@ -106,15 +113,7 @@ export class PeerNetwork implements Network {
       signal.throwIfAborted();
       if (address !== null) return address;
       await waiting.report(NO_ADDRESS);
-      await new SystemClock().sleep(ADDRESS_PAUSE_MS, signal);
+      await new SystemClock().sleep(ADDRESS_RETRY_MS, signal);
     }
   }
-}
-
-/** The peer URLs of the other members in --initial-cluster. Empty when the flag is invalid. */
-export function otherPeerUrls({ bootstrap, name }: ServerConfig): string[] {
-  if (bootstrap instanceof ConfigError) return [];
-  return bootstrap.members
-    .filter((member) => member.name !== name)
-    .flatMap(({ peerURLs }) => peerURLs);
 }

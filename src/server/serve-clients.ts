@@ -1,15 +1,11 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Bcrypt } from '../api/auth/bcrypt.js';
 import { createInitialRoot } from '../api/auth/initial-root.js';
-import type { TokenScheme } from '../api/auth/simple-tokens.js';
 import type { AuditLog } from '../api/interceptors/audit-log.js';
-import type { Tracing } from '../api/interceptors/tracing.js';
-import { type ClientServices, clientServices } from '../api/services.js';
+import { clientServices } from '../api/services.js';
 import { ScheduledBackups } from '../backup/schedule.js';
 import { openBackupStore } from '../backup/stores/location.js';
-import type { JwtKeys } from '../config/auth-token.js';
 import { ConfigError } from '../config/errors.js';
-import type { ServerConfig } from '../config/server-config.js';
 import { SystemClock } from '../lib/clock.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
@@ -17,17 +13,17 @@ import { onAbort } from '../lib/on-abort.js';
 import type { MemberSignals } from '../lifecycle/ports.js';
 import { expireRestoreAlarm } from '../member/maintenance/restore-alarm.js';
 import type { Member } from '../member/member.js';
+import { API, certificatesInUse } from './keys.js';
 import { type ListenerParts, openClientListeners } from './listeners.js';
-import { API, type Startup } from './startup.js';
-import { certificatesInUse } from './tls.js';
+import type { Startup } from './startup.js';
 
 /** Interval at which a starting member checks whether it is ready. */
 const READY_POLL_MS = 10;
 /** Without a leader, a member with data serves clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
 
-interface Running extends MemberSignals, Pick<ListenerParts, 'budget' | 'disk' | 'peers'> {
-  readonly member: Member;
+interface Running
+  extends MemberSignals, Pick<ListenerParts, 'member' | 'budget' | 'disk' | 'peers'> {
   readonly audit: AuditLog | null;
 }
 
@@ -36,12 +32,17 @@ interface Running extends MemberSignals, Pick<ListenerParts, 'budget' | 'disk' |
  * member fails.
  */
 export async function serveClients(startup: Startup, running: Running) {
-  const { config, logger, resources, clientTls, peerTls } = startup;
-  const { member, audit, disk, peers, budget, failed, stopping } = running;
+  const { logger, resources } = startup;
+  const { member, audit, failed, stopping } = running;
   const services = await openServices(startup, member, audit);
   resources.add(() => services.audit?.close());
-  const backups = scheduledBackups(config, member, logger);
-  const caughtUp = until(member, async () => member.isPublished && (await canRead(member)));
+  const backups = scheduledBackups(startup, member);
+  const canRead = () =>
+    member.linearizableRead().then(
+      () => true,
+      () => false,
+    );
+  const caughtUp = until(member, () => member.isPublished && canRead());
   const closed = new AbortController();
   resources.add(() => closed.abort());
   const ports = { clock: new SystemClock(), wallClock: Date.now, logger };
@@ -51,23 +52,14 @@ export async function serveClients(startup: Startup, running: Running) {
     .then(() => hasRoot)
     .then(() => until(member, () => !member.isAwaitingVote));
   const parts = {
+    ...running,
     ...services,
     serving: hasRoot.then(() => untilServing(member, caughtUp, logger)),
-    member,
     backups,
-    disk,
-    peers,
-    tls: clientTls?.server ?? null,
-    certificates: () => certificatesInUse([clientTls, peerTls]),
-    logger: logger.child(API),
-    budget,
+    certificates: () => certificatesInUse(startup),
   };
   await startup.waiting.closeProbes();
-  const { disconnectClients, metrics, ...urls } = await openClientListeners(
-    config,
-    parts,
-    (close) => resources.add(close),
-  );
+  const { disconnectClients, ...listeners } = await openClientListeners(startup, parts, resources);
   resources.add(() => backups?.stop());
   // Backups start only after root exists, because a cluster restored from an earlier backup would
   // have no users.
@@ -75,11 +67,11 @@ export async function serveClients(startup: Startup, running: Running) {
   onAbort(stopping, () => services.health.setServing(false));
   onAbort(failed, () => {
     services.health.setServing(false);
-    disconnectClients().catch((error: unknown) =>
+    disconnectClients?.().catch((error: unknown) =>
       logger.error({ err: asError(error) }, 'failed to disconnect clients'),
     );
   });
-  return { tables: services.tables, ready, metrics, ...urls };
+  return { tables: services.tables, ready, ...listeners };
 }
 
 /**
@@ -93,7 +85,7 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
   member.leave(
     new ConfigError(
       '--initial-root-password-file is set, but authentication is disabled in data whose users ' +
-        'or roles were changed, so this member would serve everybody; start the members without ' +
+        'or roles were changed, so this member would serve every client; start the members without ' +
         'the option where no client can reach them, add the user root, and run ' +
         '`raftkv auth enable`; see docs/how-to/users.md, "From the first start"',
     ),
@@ -102,14 +94,13 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
 }
 
 /** The services for clients. */
-async function openServices(
-  startup: Startup,
-  member: Member,
-  audit: AuditLog | null,
-): Promise<ClientServices> {
+async function openServices(startup: Startup, member: Member, audit: AuditLog | null) {
   const { config, jwtKeys } = startup;
   const logger = startup.logger.child(API);
   const tracing = await openTracing(startup, logger);
+  // The module is loaded only when it is used.
+  const tokens =
+    jwtKeys && new (await import('../api/auth/jwt-tokens.js')).JwtTokens(member, jwtKeys, logger);
   return clientServices(member, logger, {
     maxTxnOps: config.maxTxnOps,
     maxRequestBytes: config.maxRequestBytes,
@@ -119,15 +110,12 @@ async function openServices(
     usesCertificates: config.clientCertAuth,
     tracing,
     ...(audit && { audit: { sink: audit.record, level: config.auditLogLevel } }),
-    ...(jwtKeys && { tokens: await jwtTokens(member, jwtKeys, logger) }),
+    ...(tokens && { tokens }),
   });
 }
 
-function scheduledBackups(
-  { backups, backupKeyFile, restoreFrom, name }: ServerConfig,
-  member: Member,
-  logger: Logger,
-): ScheduledBackups | null {
+function scheduledBackups({ config, logger }: Startup, member: Member) {
+  const { backups, backupKeyFile, restoreFrom, name } = config;
   if (backups === null) return null;
   const schedule = new ScheduledBackups(member, name, backups, {
     clock: new SystemClock(),
@@ -140,17 +128,8 @@ function scheduledBackups(
   return schedule;
 }
 
-/** The module is loaded only when it is used. */
-async function jwtTokens(member: Member, keys: JwtKeys, logger: Logger): Promise<TokenScheme> {
-  const { JwtTokens } = await import('../api/auth/jwt-tokens.js');
-  return new JwtTokens(member, keys, logger);
-}
-
 /** The modules are loaded only when they are used. */
-async function openTracing(
-  { config, resources }: Startup,
-  logger: Logger,
-): Promise<Tracing | undefined> {
+async function openTracing({ config, resources }: Startup, logger: Logger) {
   if (!config.enableDistributedTracing) return undefined;
   const [{ Tracing }, { TraceExporter }] = await Promise.all([
     import('../api/interceptors/tracing.js'),
@@ -171,15 +150,9 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
   let isReady = false;
   void ready.then(() => (isReady = true));
   const lateAt = performance.now() + MAX_READY_WAIT_MS;
-  while (!isReady) {
-    if (member.isStopped) return ready;
-    const isLeaderless = member.status().leaderId === null && member.members().length > 0;
-    if (isLeaderless && performance.now() >= lateAt) {
-      logger.warn({}, 'no leader, serving only status and serializable reads');
-      return;
-    }
-    await sleep(READY_POLL_MS);
-  }
+  const isLeaderless = () => member.status().leaderId === null && member.members().length > 0;
+  await until(member, () => isReady || (performance.now() >= lateAt && isLeaderless()));
+  if (!isReady) logger.warn({}, 'no leader, serving only status and serializable reads');
 }
 
 /** Never resolves if the member stops first. */
@@ -189,11 +162,4 @@ async function until(member: Member, isReached: () => boolean | Promise<boolean>
     await sleep(READY_POLL_MS);
   }
   return new Promise(() => undefined);
-}
-
-function canRead(member: Member): Promise<boolean> {
-  return member.linearizableRead().then(
-    () => true,
-    () => false,
-  );
 }

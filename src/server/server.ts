@@ -3,7 +3,7 @@ import { openBackupStore } from '../backup/stores/location.js';
 import { NO_RESTORE } from '../config/backups.js';
 import { directoriesOf } from '../config/directories.js';
 import { heapLimits } from '../config/heap.js';
-import type { ServerConfig } from '../config/server-config.js';
+import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
@@ -11,16 +11,18 @@ import { SystemRandom } from '../lib/random.js';
 import type { Policy } from '../lifecycle/decision.js';
 import { Lifecycle } from '../lifecycle/lifecycle.js';
 import type { Site } from '../lifecycle/ports.js';
+import { assertCanListen } from '../net/listener.js';
 import { hasData } from '../storage/data-directory.js';
 import { waitForDiskSpace } from '../storage/files.js';
 import { removeGarbage } from '../storage/garbage.js';
 import { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import { finishSettingAside } from '../storage/set-aside.js';
 import { dataFolders } from './data-directory.js';
-import { chooseFreePorts, requireDescriptors, requireFreePorts } from './listeners.js';
+import { readKeys } from './keys.js';
+import { chooseFreePorts, requireDescriptors } from './listeners.js';
 import { prepareMember, type Served } from './member-host.js';
 import { PeerNetwork } from './network.js';
-import { readKeys, type ServerHooks, type Startup } from './startup.js';
+import type { ServerHooks, Startup } from './startup.js';
 import { Waiting } from './waiting.js';
 
 /** The current member of a process. The daemon and embedded nodes both use this interface. */
@@ -43,18 +45,20 @@ export async function startServer(
 ): Promise<Server> {
   requireDescriptors();
   const config = await chooseFreePorts(given);
-  const ports = { ...(await readKeys(config, logger)), config, logger };
+  const setup = await readKeys(config, logger);
   hooks.onKeysRead?.();
   // Wrong options and ports must fail before the identity is stored, because it depends on the peer
   // URLs.
   const { backups, backupKeyFile } = config;
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
-  await requireFreePorts(config, hooks.signal);
+  for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {
+    await assertCanListen(url, hooks.signal);
+  }
 
   // One object for all members of the process, so that they see a reloaded --voters.
   const selfManagement = config.selfManagement && { ...config.selfManagement };
   if (selfManagement) await finishSettingAside(config);
-  const readJoin = async (): Promise<readonly string[]> => {
+  const readJoin = async () => {
     const reloaded = await hooks.reload?.();
     if (reloaded && selfManagement) selfManagement.voters = reloaded.voters;
     return reloaded?.join ?? config.join;
@@ -63,8 +67,8 @@ export async function startServer(
     selfManagement
       ? { ...selfManagement, kind: 'selfManaged' }
       : { kind: 'static', state: config.initialClusterState, bootstrap: config.bootstrap };
-  const network = new PeerNetwork(ports, hooks.discover ?? readJoin);
-  const waiting = new Waiting(ports);
+  const network = new PeerNetwork(setup, hooks.discover ?? readJoin);
+  const waiting = new Waiting(setup);
   const lifecycle = await Lifecycle.start<Served>(
     {
       settings: { ...config, hasWalDir: config.walDir !== null },
@@ -80,41 +84,36 @@ export async function startServer(
       async open(resources, signal) {
         if (selfManagement) await waiting.openProbes();
         const advertised = selfManagement ? await network.advertise(waiting, signal) : config;
-        const shared = { ...hooks, ...ports, resources, waiting, network };
+        const shared = { ...hooks, ...setup, resources, waiting, network };
         return openSite({ ...shared, config: { ...advertised, selfManagement } }, signal);
       },
-      onRestarted: () => hooks.onRejoined?.(),
+      onRestarted() {
+        Object.assign(server, lifecycle.current);
+        hooks.onRejoined?.();
+      },
       onFailure: hooks.onFailure,
     },
     hooks.signal,
   );
-  return {
-    ...lifecycle.current,
-    get member() {
-      return lifecycle.current.member;
-    },
-    get budget() {
-      return lifecycle.current.budget;
-    },
-    get tables() {
-      return lifecycle.current.tables;
-    },
-    get ready() {
-      return lifecycle.current.ready;
-    },
-    metrics: () => lifecycle.current.metrics(),
-    reaches: (peer) => lifecycle.current.reaches(peer),
-    reopenFiles: () => lifecycle.current.reopenFiles(),
-    stop: () => lifecycle.stop(),
-  };
+  const server: Server = { ...lifecycle.current, stop: () => lifecycle.stop() };
+  return server;
 }
 
 async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Served>> {
   const { config, logger, resources } = startup;
-  const { restoreFrom, backups, backupKeyFile } = config;
-  const directory = await openDirectory(config, logger, signal);
+  const { dataDir, walDir, restoreFrom, backups, backupKeyFile } = config;
+  // If the disk is full, garbage is removed first.
+  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
+  for (const path of directoriesOf(config)) {
+    await waitForDiskSpace(path, logger, signal, makeRoom);
+  }
+  const directory = await openDataDirectory(dataDir, {
+    logDir: walDir,
+    isSynced: !config.unsafeNoFsync,
+    bufferScale: heapLimits().bufferScale,
+  });
   resources.add(() => directory.close());
-  await removeDownload(config.dataDir);
+  await removeDownload(dataDir);
   const { disk } = directory;
   const mayRestore = restoreFrom === null ? backups !== null : restoreFrom !== NO_RESTORE;
   const openStore = (location: string) => openBackupStore(location, backupKeyFile, signal);
@@ -125,19 +124,4 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
     restorer: () => (mayRestore ? new RestoreSource(source) : null),
     prepare: (identity, hasData) => prepareMember(startup, directory, identity, hasData),
   };
-}
-
-/** Removes garbage if the disk is full, waits for free disk space, and opens the data directory. */
-async function openDirectory(
-  config: ServerConfig,
-  logger: Logger,
-  signal: AbortSignal,
-): ReturnType<typeof openDataDirectory> {
-  const { dataDir, walDir, unsafeNoFsync } = config;
-  const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
-  for (const path of directoriesOf(config)) {
-    await waitForDiskSpace(path, logger, signal, makeRoom);
-  }
-  const { bufferScale } = heapLimits();
-  return openDataDirectory(dataDir, { logDir: walDir, isSynced: !unsafeNoFsync, bufferScale });
 }

@@ -1,17 +1,9 @@
-import { readJwtKeys } from '../config/auth-token.js';
-import { readRootPassword } from '../config/credentials.js';
-import { openPeerSecret } from '../config/peer-secret.js';
 import type { ReplicaOptions } from '../config/self-management.js';
-import type { ServerConfig } from '../config/server-config.js';
-import type { Logger } from '../lib/logger.js';
 import type { Resources } from '../lib/resources.js';
 import type { MembershipChange } from '../member/membership/change-reporter.js';
-import { otherPeerUrls, type PeerNetwork } from './network.js';
-import { openClientTls, openPeerTls } from './tls.js';
+import type { Setup } from './keys.js';
+import type { PeerNetwork } from './network.js';
 import type { Waiting } from './waiting.js';
-
-export const API = { component: 'api' };
-export const TRANSPORT = { component: 'transport' };
 
 export interface ServerHooks {
   /**
@@ -38,23 +30,12 @@ export interface ServerHooks {
   readonly onRejoined?: () => void;
 }
 
-/** What the steps of one start of a member share. */
-export interface Startup extends ServerHooks, Awaited<ReturnType<typeof readKeys>> {
-  /** With the address of this machine in the advertised URLs. */
-  readonly config: ServerConfig;
-  readonly logger: Logger;
+/**
+ * What the steps of one start of a member share. Its `config` has the address of this machine in
+ * the advertised URLs.
+ */
+export interface Startup extends ServerHooks, Setup {
   readonly resources: Resources;
   readonly waiting: Waiting;
   readonly network: PeerNetwork;
-}
-
-/** The keys are read only once, even if a replica joins again, because they may come from pipes. */
-export async function readKeys(config: ServerConfig, logger: Logger) {
-  return {
-    secret: await openPeerSecret(config, logger.child(TRANSPORT)),
-    jwtKeys: config.authToken.kind === 'jwt' ? readJwtKeys(config.authToken, '--auth-token') : null,
-    rootPassword: readRootPassword(config.initialRootPasswordFile),
-    clientTls: await openClientTls(config, logger.child(API)),
-    peerTls: await openPeerTls(config, otherPeerUrls(config), logger.child(TRANSPORT)),
-  };
 }

@@ -1,15 +1,13 @@
 import { ConnectionBudget } from '../admission/connection-budget.js';
 import { listenForHttp, type OpenListener } from '../api/http/listen.js';
 import { waitingRoutes } from '../api/http/routes.js';
-import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
+import { clientSideUrls } from '../config/server-config.js';
 import { urlsOf } from '../config/urls.js';
-import type { Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
 import type { WaitingPorts } from '../lifecycle/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import type { PeerSecret } from '../tls/peer-secret.js';
-import type { PortTls } from '../tls/port-tls.js';
-import { type PeerServer, startJoiningMemberServer } from '../transport/server.js';
+import { type PeerServer, openPeerPort } from '../transport/server.js';
+import type { Setup } from './keys.js';
 import { connectionLimits, httpAccess } from './listeners.js';
 
 /**
@@ -18,15 +16,6 @@ import { connectionLimits, httpAccess } from './listeners.js';
 const FIRST_REPORT_MS = 2_000;
 const REPORT_INTERVAL_MS = 10_000;
 const STARTING = 'the member is starting';
-
-/** What a process needs to open its ports. */
-export interface Ports {
-  readonly config: ServerConfig;
-  readonly logger: Logger;
-  readonly clientTls: PortTls | null;
-  readonly peerTls: PortTls | null;
-  readonly secret: PeerSecret | null;
-}
 
 /**
  * The ports of a process that is not a member yet, and the reason why it waits. The client ports do
@@ -39,18 +28,18 @@ export class Waiting implements WaitingPorts {
   #probes: OpenListener | undefined;
   #peerPort: PeerServer | undefined;
 
-  constructor(private readonly ports: Ports) {}
+  constructor(private readonly setup: Setup) {}
 
   async report(reason: string): Promise<void> {
     this.#reason = reason;
     await this.openProbes();
     if (performance.now() < this.#reportAt) return;
     this.#reportAt = performance.now() + REPORT_INTERVAL_MS;
-    this.ports.logger.warn({ reason }, 'waiting to join a cluster');
+    this.setup.logger.warn({ reason }, 'waiting to join a cluster');
   }
 
   async openProbes(): Promise<void> {
-    const { config, clientTls, logger } = this.ports;
+    const { config, clientTls, logger } = this.setup;
     const options = { logger, version: VERSION, access: httpAccess(config) };
     this.#probes ??= await listenForHttp({
       listenUrls: urlsOf(clientSideUrls(config)),
@@ -68,13 +57,13 @@ export class Waiting implements WaitingPorts {
   }
 
   async openPeerPort(describe: () => Replica): Promise<void> {
-    const { config, peerTls } = this.ports;
+    const { config, peerTls } = this.setup;
     await this.openProbes();
-    this.#peerPort ??= await startJoiningMemberServer(this.ports, {
+    this.#peerPort ??= await openPeerPort(this.setup, {
       listenUrls: urlsOf(config.listenPeerUrls),
       tls: peerTls?.server ?? null,
       maxConnections: connectionLimits().peers,
-      join: { describe, admit: () => Promise.reject(new Error('it is no member yet')) },
+      join: { describe, admit: () => Promise.reject(new Error('it is not a member yet')) },
     });
   }
 

@@ -1,10 +1,10 @@
-import { createPrivateKey, randomBytes, type X509Certificate } from 'node:crypto';
+import { randomBytes, type X509Certificate } from 'node:crypto';
 import { existsSync, readdirSync } from 'node:fs';
 import { chmod, mkdtemp, readFile, rm, writeFile } from 'node:fs/promises';
-import { isIP } from 'node:net';
 import { dirname, join } from 'node:path';
 import { makeDirectory, renameFile, replaceFile, syncFile } from '../lib/files.js';
-import { certificateOf, TlsFileError } from './certificate-files.js';
+import { shortHost } from '../net/peer-address.js';
+import { parseCertificates, parseKey, TlsFileError } from './certificate-files.js';
 import { filesIn } from './certificate-folder.js';
 import {
   type CertificateRequest,
@@ -28,14 +28,14 @@ const PUBLIC = 0o644;
 const PRIVATE = 0o600;
 
 /** The owner of a certificate: a member or a client. */
-export interface Holder {
+export interface CertificateOwner {
   /** The name of its folder, and the common name of its certificate. */
   readonly name: string;
   /** The host names and IP addresses of a member. A client has none. */
   readonly hosts: readonly string[];
 }
 
-export interface Issued extends Holder {
+export interface Issued extends CertificateOwner {
   readonly folder: string;
   /** Milliseconds since 1970. */
   readonly expiresAt: number;
@@ -113,8 +113,8 @@ export class Authority {
    * Creates a folder with a new key and certificate. The folder appears atomically, and never
    * replaces an existing one.
    */
-  async issue(holder: Holder, days: number): Promise<void> {
-    const { cert, keyPem } = makeCertificate(this.#requestFor(holder, days));
+  async issue(owner: CertificateOwner, days: number): Promise<void> {
+    const { cert, keyPem } = makeCertificate(this.#requestFor(owner, days));
     const draft = await mkdtemp(join(this.directory, '.new-'));
     try {
       const files = filesIn(draft);
@@ -124,7 +124,7 @@ export class Authority {
       // Only the key is secret, so a member that runs as another user needs to own only that file.
       await chmod(draft, 0o755);
       await syncFile(draft);
-      await renameFile(draft, join(this.directory, holder.name));
+      await renameFile(draft, join(this.directory, owner.name));
     } finally {
       await rm(draft, { recursive: true, force: true });
     }
@@ -136,22 +136,25 @@ export class Authority {
    * member never sees a key and a certificate that do not match.
    * @throws TlsFileError
    */
-  async renew(holder: Holder, days: number): Promise<void> {
-    const path = filesIn(join(this.directory, holder.name)).cert;
+  async renew(owner: CertificateOwner, days: number): Promise<void> {
+    const path = filesIn(join(this.directory, owner.name)).cert;
     const old = await readCertificate(path);
     if (!old.verify(this.certificate.publicKey)) {
       throw new TlsFileError(
         `${path} is from another authority; delete ${dirname(path)}, and create it again`,
       );
     }
-    const { cert } = signCertificate(this.#requestFor(holder, days), old.publicKey);
+    const cert = signCertificate(this.#requestFor(owner, days), old.publicKey);
     await replaceFile(path, async (file) => {
       await file.writeFile(cert);
       await file.chmod(PUBLIC);
     });
   }
 
-  #requestFor({ name, hosts }: Holder, days: number): CertificateRequest & { issuer: Issuer } {
+  #requestFor(
+    { name, hosts }: CertificateOwner,
+    days: number,
+  ): CertificateRequest & { issuer: Issuer } {
     const now = Date.now();
     if (this.expiresAt <= now) {
       throw new TlsFileError(
@@ -177,7 +180,7 @@ export function listIssued(directory: string): Promise<Issued[]> {
       const folder = join(directory, name);
       const certificate = await readCertificate(filesIn(folder).cert);
       const expiresAt = Date.parse(certificate.validTo);
-      return { name, hosts: hostsOf(certificate), folder, expiresAt };
+      return { name, hosts: requestedHosts(certificate), folder, expiresAt };
     }),
   );
 }
@@ -195,13 +198,13 @@ export async function exportIssued({ name, folder }: Issued, path: string): Prom
   return password;
 }
 
-export function authorityFiles(directory: string): { cert: string; key: string } {
+export function authorityFiles(directory: string) {
   return { cert: join(directory, 'ca.crt'), key: join(directory, 'ca.key') };
 }
 
 /** @throws TlsFileError, or the error of the file system */
 export async function readCertificate(path: string): Promise<X509Certificate> {
-  return certificateOf({ option: 'the file', path }, await readFile(path));
+  return parseCertificates({ option: 'the file', path }, await readFile(path))[0];
 }
 
 function namesIn(directory: string): string[] {
@@ -215,25 +218,17 @@ function namesIn(directory: string): string[] {
  * The hosts that were requested, without the added local hosts. The first host is kept even if it
  * is local.
  */
-function hostsOf({ subjectAltName }: X509Certificate): string[] {
+function requestedHosts({ subjectAltName }: X509Certificate): string[] {
   return (subjectAltName?.split(', ') ?? [])
     .map((entry) => entry.replace(/^(DNS|IP Address):/, ''))
-    .map((host) => (isIP(host) === 6 ? new URL(`http://[${host}]`).hostname.slice(1, -1) : host))
+    .map(shortHost)
     .filter((host, position) => position === 0 || !LOCAL_HOSTS.includes(host));
 }
 
 async function readKey(files: { cert: string; key: string }, certificate: X509Certificate) {
-  const key = parseKey(await readFile(files.key));
-  if (key !== null && certificate.checkPrivateKey(key)) return key;
+  const key = parseKey({ option: 'the file', path: files.key }, await readFile(files.key));
+  if (certificate.checkPrivateKey(key)) return key;
   throw new TlsFileError(`${files.key} is not the key of ${files.cert}; restore both files`);
-}
-
-function parseKey(pem: Buffer): Issuer['key'] | null {
-  try {
-    return createPrivateKey(pem);
-  } catch {
-    return null;
-  }
 }
 
 /** Fails if the file exists. The mode does not depend on the umask. */

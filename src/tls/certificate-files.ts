@@ -20,6 +20,9 @@ export class TlsFileError extends RaftkvError {
   readonly code = 'TLS_BAD_FILE';
 }
 
+/** An error of OpenSSL. `reason` is its text without the codes. */
+export type TlsError = Error & { reason?: string; code?: string };
+
 /** Provides certificates and settings for TLS handshakes. */
 export interface TlsSource {
   /** The current certificates. Rejects with TlsFileError if there are none. */
@@ -30,70 +33,51 @@ export interface TlsSource {
 const SOON_MS = 7 * 86_400_000;
 const WARN_EVERY_MS = 86_400_000;
 
-/** Certificates from files, which can be renewed without a restart. */
-export class TlsFileSource implements TlsSource {
-  /** Time of the last warning about the expiry, in milliseconds since 1970. */
-  #warnedAt = 0;
-
-  private constructor(
-    private readonly load: () => Promise<TlsMaterial>,
-    private readonly logger: Logger,
-  ) {}
-
-  /**
-   * Rejects with TlsFileError if a file is missing or unreadable, if files do not match, or if the
-   * certificate has expired.
-   */
-  static async open(
-    files: TlsFiles,
-    rules: TlsRules,
-    logger: Logger = silentLogger,
-  ): Promise<TlsFileSource> {
-    const loader = {
+/**
+ * Certificates from files, which can be renewed without a restart. Rejects with TlsFileError if a
+ * file is missing or unreadable, if files do not match, or if the certificate has expired.
+ */
+export async function openTlsFiles(
+  files: TlsFiles,
+  rules: TlsRules,
+  logger: Logger = silentLogger,
+): Promise<TlsSource> {
+  const { cert, key, ca } = files;
+  const read = (file: NamedFile | null) => file && readTlsFile(file);
+  const load = await reloading(
+    {
       reloaded: 'reloaded certificates',
       failed: 'cannot reload certificates',
-      files: [files.cert, files.key, files.ca].flatMap((file) => file?.path ?? []),
-      read: () => readAll(files),
-      create: (bytes: TlsBytes) => createMaterial(files, bytes, rules),
-    };
-    const load = await reloading(loader, logger);
+      files: [cert, key, ca].flatMap((file) => file?.path ?? []),
+      // The files are read in order, so that an error is always about the first unreadable one.
+      read: async () => ({ cert: await read(cert), key: await read(key), ca: await read(ca) }),
+      create: (bytes) => createMaterial(files, bytes, rules),
+    },
+    logger,
+  );
+  const { expiresAt } = await load();
+  if (cert && expiresAt !== null && expiresAt <= Date.now()) {
+    const when = new Date(expiresAt).toISOString();
+    throw new TlsFileError(`${named(cert)} expired at ${when}; renew it`);
+  }
+  let warnedAt = 0;
+  const current = async () => {
     const material = await load();
-    if (files.cert && material.expiresAt !== null && material.expiresAt <= Date.now()) {
-      const when = new Date(material.expiresAt).toISOString();
-      throw new TlsFileError(`${named(files.cert)} has expired, at ${when}; renew it`);
-    }
-    const source = new TlsFileSource(load, logger);
-    source.#warnBeforeExpiry(material);
-    return source;
-  }
-
-  async current(): Promise<TlsMaterial> {
-    const material = await this.load();
-    this.#warnBeforeExpiry(material);
-    return material;
-  }
-
-  #warnBeforeExpiry({ certificates }: TlsMaterial): void {
     const now = Date.now();
-    if (now - this.#warnedAt < WARN_EVERY_MS) return;
-    for (const { file, subject, expiresAt } of certificates) {
+    if (now - warnedAt < WARN_EVERY_MS) return material;
+    for (const { file, subject, expiresAt } of material.certificates) {
       if (expiresAt - now > SOON_MS) continue;
-      this.#warnedAt = now;
-      this.logger.warn(
+      warnedAt = now;
+      logger.warn(
         { file, subject, expiresAt: new Date(expiresAt).toISOString() },
         'certificate expires soon, or has expired',
       );
     }
-  }
-}
-
-/**
- * Reads the files in order: if several files are unreadable, the error is always about the first
- * one.
- */
-async function readAll({ cert, key, ca }: TlsFiles): Promise<TlsBytes> {
-  const read = (file: NamedFile | null) => file && readTlsFile(file);
-  return { cert: await read(cert), key: await read(key), ca: await read(ca) };
+    return material;
+  };
+  // This logs the warning at the start.
+  await current();
+  return { current };
 }
 
 /** @throws TlsFileError */
@@ -120,9 +104,6 @@ export interface TlsFiles {
   /** The trusted certificate authorities, or null for Node's default authorities. */
   readonly ca: NamedFile | null;
 }
-
-/** The content of the files. */
-export type TlsBytes = { readonly [F in keyof TlsFiles]: Buffer | null };
 
 /** Cipher suites and versions that are permitted for all connections. */
 export interface TlsRules {
@@ -160,17 +141,19 @@ export interface CertificateInUse {
 }
 
 /** Checks that the files match each other. @throws TlsFileError */
-export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules): TlsMaterial {
-  const certificate = files.cert && certificateOf(files.cert, bytes.cert ?? NOTHING);
-  if (files.cert && files.key && certificate) {
-    const key = keyOf(files.key, bytes.key ?? NOTHING);
-    if (!certificate.checkPrivateKey(key)) {
-      throw new TlsFileError(
-        `${named(files.key)} is not the key of ${named(files.cert)}; give both of one pair`,
-      );
-    }
+export function createMaterial(
+  files: TlsFiles,
+  bytes: Readonly<Record<keyof TlsFiles, Buffer | null>>,
+  rules: TlsRules,
+): TlsMaterial {
+  const chain = files.cert ? parseCertificates(files.cert, bytes.cert) : [];
+  const [own] = chain;
+  if (files.cert && files.key && !own?.checkPrivateKey(parseKey(files.key, bytes.key))) {
+    throw new TlsFileError(
+      `${named(files.key)} is not the key of ${named(files.cert)}; use a matching pair`,
+    );
   }
-  const authorities = certificatesIn(files.ca, bytes.ca);
+  const authorities = files.ca ? parseCertificates(files.ca, bytes.ca) : [];
   const options: SecureContextOptions = {
     ...(bytes.cert && bytes.key ? { cert: bytes.cert, key: bytes.key } : {}),
     ca: bytes.ca ?? [...rootCertificates],
@@ -184,20 +167,17 @@ export function createMaterial(files: TlsFiles, bytes: TlsBytes, rules: TlsRules
     // Resumed sessions would skip the check of the certificate.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
-  let context: SecureContext;
   try {
-    context = createSecureContext(options);
-  } catch (thrown) {
+    return {
+      context: createSecureContext(options),
+      expiresAt: own ? Date.parse(own.validTo) : null,
+      certificates: [...describe(files.cert, chain), ...describe(files.ca, authorities)],
+    };
+  } catch (cause) {
     const file = files.cert ?? files.ca;
-    throw new TlsFileError(`${file ? named(file) : 'TLS'} cannot be used: ${reasonOf(thrown)}`, {
-      cause: thrown,
-    });
+    const { message, reason = message } = cause as TlsError;
+    throw new TlsFileError(`${file ? named(file) : 'TLS'} cannot be used: ${reason}`, { cause });
   }
-  return {
-    context,
-    expiresAt: certificate && Date.parse(certificate.validTo),
-    certificates: [...certificatesIn(files.cert, bytes.cert), ...authorities],
-  };
 }
 
 /** Formats a file for messages, such as `--cert-file /etc/raftkv/server.crt`. */
@@ -205,49 +185,39 @@ export function named({ option, path }: NamedFile): string {
   return `${option} ${path}`;
 }
 
-const NOTHING = Buffer.alloc(0);
+const PEM = /-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g;
 
-/** The first certificate in `bytes`. @throws TlsFileError */
-export function certificateOf(file: NamedFile, bytes: Buffer): X509Certificate {
+/** @throws TlsFileError unless the file has at least one certificate, and all are valid PEM */
+export function parseCertificates(
+  file: NamedFile,
+  bytes: Buffer | null,
+): [X509Certificate, ...X509Certificate[]] {
+  const [first = '', ...others] = bytes?.toString('latin1').match(PEM) ?? [];
   try {
-    return new X509Certificate(bytes);
-  } catch (thrown) {
-    throw new TlsFileError(`${named(file)} holds no certificate, as PEM`, { cause: thrown });
+    return [new X509Certificate(first), ...others.map((pem) => new X509Certificate(pem))];
+  } catch (cause) {
+    throw new TlsFileError(`${named(file)} contains no PEM certificate`, { cause });
   }
 }
 
-function keyOf(file: NamedFile, bytes: Buffer): KeyObject {
+/** @throws TlsFileError */
+export function parseKey(file: NamedFile, bytes: Buffer | null): KeyObject {
   try {
-    return createPrivateKey(bytes);
-  } catch (thrown) {
-    const isLocked = /ENCRYPTED/.test(bytes.toString('latin1'));
-    const what = isLocked
+    return createPrivateKey(bytes ?? '');
+  } catch (cause) {
+    const problem = bytes?.includes('ENCRYPTED')
       ? 'is encrypted; give it without a passphrase'
-      : 'holds no private key, as PEM';
-    throw new TlsFileError(`${named(file)} ${what}`, { cause: thrown });
+      : 'contains no PEM private key';
+    throw new TlsFileError(`${named(file)} ${problem}`, { cause });
   }
 }
 
-function certificatesIn(file: NamedFile | null, bytes: Buffer | null): CertificateInUse[] {
-  if (file === null) return [];
-  const all = (bytes ?? NOTHING)
-    .toString('latin1')
-    .match(/-----BEGIN CERTIFICATE-----[\s\S]+?-----END CERTIFICATE-----/g);
-  if (all === null) throw new TlsFileError(`${named(file)} holds no certificate, as PEM`);
-  return all.map((pem) => {
-    // The subject of a certificate that has only alternative names is undefined.
-    const { subject = '', serialNumber, validTo } = certificateOf(file, Buffer.from(pem));
-    return {
-      file: file.path,
-      subject: subject.replaceAll('\n', ', '),
-      serial: serialNumber,
-      expiresAt: Date.parse(validTo),
-    };
-  });
-}
-
-/** OpenSSL's error text without its codes. */
-function reasonOf(thrown: unknown): string {
-  const error = asError(thrown) as Error & { reason?: string };
-  return error.reason ?? error.message.split('\n')[0] ?? '';
+function describe(file: NamedFile | null, all: readonly X509Certificate[]): CertificateInUse[] {
+  // The subject of a certificate that has only alternative names is undefined.
+  return all.map(({ subject = '', serialNumber, validTo }) => ({
+    file: file?.path ?? '',
+    subject: subject.replaceAll('\n', ', '),
+    serial: serialNumber,
+    expiresAt: Date.parse(validTo),
+  }));
 }

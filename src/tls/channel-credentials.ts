@@ -27,18 +27,17 @@ export class TlsChannelCredentials extends ChannelCredentials {
   override _createSecureConnector(
     _target: unknown,
     _options: unknown,
-    callCredentials: CallCredentials = CallCredentials.createEmpty(),
+    callCredentials = CallCredentials.createEmpty(),
   ): Connector {
-    const connect: Connector['connect'] = async (socket) => {
-      try {
-        return { socket: await secureConnection(socket, this.tls), secure: true };
-      } catch (thrown) {
-        this.tls.onRefused?.(asError(thrown).message);
-        throw thrown;
-      }
-    };
     return {
-      connect,
+      connect: async (socket) => {
+        try {
+          return { socket: await secureConnection(socket, this.tls), secure: true };
+        } catch (thrown) {
+          this.tls.onRefused?.(asError(thrown).message);
+          throw thrown;
+        }
+      },
       waitForReady: () => Promise.resolve(),
       getCallCredentials: () => callCredentials,
       destroy: () => undefined,

@@ -29,11 +29,11 @@ export function readDer(bytes: Buffer): DerValue[] {
     at += 2;
     if (length > 0x80) {
       const lengthBytes = length - 0x80;
-      if (lengthBytes > 4) throw new RangeError('a length of DER with more than four bytes');
+      if (lengthBytes > 4) throw new RangeError('a DER length has more than four bytes');
       length = bytes.readUIntBE(at, lengthBytes);
       at += lengthBytes;
     }
-    if (at + length > bytes.length) throw new RangeError('a value of DER is cut');
+    if (at + length > bytes.length) throw new RangeError('a DER value is truncated');
     values.push({ tag, content: bytes.subarray(at, at + length) });
     at += length;
   }
@@ -42,15 +42,11 @@ export function readDer(bytes: Buffer): DerValue[] {
 
 export function der(tag: number, ...content: readonly Buffer[]): Buffer {
   const body = Buffer.concat(content);
-  if (body.length < 0x80) return Buffer.concat([Buffer.from([tag, body.length]), body]);
+  if (body.length < 0x80) return Buffer.concat([Buffer.of(tag, body.length), body]);
   const length = Buffer.alloc(4);
   length.writeUInt32BE(body.length);
   const bytes = length.subarray(length.findIndex((byte) => byte !== 0));
-  return Buffer.concat([Buffer.from([tag, 0x80 + bytes.length]), bytes, body]);
-}
-
-export function derText(text: string): Buffer {
-  return der(Tag.UTF8_STRING, Buffer.from(text));
+  return Buffer.concat([Buffer.of(tag, 0x80 + bytes.length), bytes, body]);
 }
 
 /** Encodes an object identifier such as `1.2.840.113549`. */

@@ -6,13 +6,12 @@ import { asError } from '../lib/errors.js';
 import { groupBy } from '../lib/group-by.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { setServerContext } from '../lib/private-fields.js';
-import { ListenError } from '../net/listen-url.js';
 import { isDisconnected, listen, type Listener } from '../net/listener.js';
 import { peek } from '../net/peek.js';
-import { remoteAddressOf } from '../net/peer-address.js';
-import type { TlsSource } from './certificate-files.js';
-import { untrustedReason } from './peer-certificate.js';
-import type { RevocationList } from './revocation-list.js';
+import { remoteIp } from '../net/peer-address.js';
+import { isSecureUrl, ListenError } from '../net/urls.js';
+import type { TlsError } from './certificate-files.js';
+import type { ServerTls } from './port-tls.js';
 
 /** The first byte of a TLS handshake. No plain HTTP request starts with it. */
 const HANDSHAKE_RECORD = 0x16;
@@ -24,13 +23,9 @@ const RECORD_HEADER_BYTES = 5;
 const MAX_RECORD_BYTES = 2 ** 14;
 
 /** Listeners for all URLs of a port, with or without TLS. */
-export interface OpenListeners {
+export interface OpenListeners extends Omit<Listener, 'port'> {
   /** The URLs with the ports that were actually bound, even if port 0 was requested. */
   readonly addresses: readonly string[];
-  /** Accepts no more connections. Open connections continue. */
-  stop(): void;
-  /** Closes the remaining connections. Resolves when all are closed. Call `stop` first. */
-  destroy(): Promise<void>;
 }
 
 /**
@@ -42,7 +37,7 @@ export async function openListeners(
   urls: readonly string[],
   onPlain: (socket: Socket) => void,
   acceptor: TlsAcceptor | null,
-  limit: ConnectionBudget | null = null,
+  limit?: ConnectionBudget,
 ): Promise<OpenListeners> {
   const listeners: Listener[] = [];
   const addresses: string[] = [];
@@ -52,22 +47,22 @@ export async function openListeners(
     destroy: async () => void (await Promise.all(listeners.map((listener) => listener.destroy()))),
   };
   try {
-    for (const same of groupBy(urls, addressOf).values()) {
+    for (const same of groupBy(urls, withoutScheme).values()) {
       const isSecure = same.some(isSecureUrl);
       if (isSecure && !acceptor) {
-        throw new ListenError(`cannot listen on ${same.join()}: there is no certificate for TLS`);
+        throw new ListenError(same.join(), 'there is no certificate for TLS');
       }
-      const onSecure = (socket: Socket): void => acceptor?.accept(socket);
-      const onEither = (socket: Socket): void =>
-        peek(socket, 1, ([first]) => {
-          if (first === HANDSHAKE_RECORD) onSecure(socket);
-          else onPlain(socket);
-        });
-      const onConnection = !isSecure ? onPlain : same.every(isSecureUrl) ? onSecure : onEither;
+      const isShared = isSecure && !same.every(isSecureUrl);
+      const accept = (socket: Socket, usesTls: boolean) =>
+        usesTls ? acceptor?.accept(socket) : onPlain(socket);
+      const onConnection = (socket: Socket): void => {
+        if (isShared) peek(socket, 1, ([first]) => accept(socket, first === HANDSHAKE_RECORD));
+        else accept(socket, isSecure);
+      };
       const listener = await listen(same[0] as string, onConnection, limit);
       listeners.push(listener);
-      const port = /:(\d+)$/.exec(listener.url)?.[1] ?? '';
-      addresses.push(...same.map((url) => url.replace(/^(http.*):\d+\/?$/i, `$1:${port}`)));
+      const withPort = (url: string) => url.replace(/^(http.*):\d+\/?$/i, `$1:${listener.port}`);
+      addresses.push(...same.map(withPort));
     }
     return open;
   } catch (thrown) {
@@ -77,12 +72,7 @@ export async function openListeners(
   }
 }
 
-/** Whether connections to the URL use TLS. */
-export function isSecureUrl(url: string): boolean {
-  return /^(https|unixs):/i.test(url);
-}
-
-function addressOf(url: string): string {
+function withoutScheme(url: string): string {
   return url.replace(/^(http|unix)s?:\/\//i, '').replace(/\/$/, '');
 }
 
@@ -109,7 +99,7 @@ export class HandshakeQueue {
           begin: () => socket.destroyed || handshake(),
         };
         socket.once('close', () => (entry.begin = null));
-        this.#waiting.push([remoteAddressOf(socket)], entry);
+        this.#waiting.push([remoteIp(socket)], entry);
         if (this.#waiting.amount === 1) setImmediate(this.#beginNext);
       });
     });
@@ -124,31 +114,23 @@ export class HandshakeQueue {
   };
 }
 
-export interface TlsAcceptorOptions {
-  readonly source: TlsSource;
-  readonly revocations: RevocationList | null;
-  /** Whether clients must present a certificate of a trusted authority. */
-  readonly requiresClientCertificate: boolean;
+interface TlsAcceptorOptions extends ServerTls {
   /**
    * Selects the protocol of the connection (ALPN). Returns null if none of the offered protocols is
    * supported.
    */
   readonly chooseProtocol: (offered: readonly string[]) => string | null;
-  /** A further check of the client. Resolves to the reason for a rejection, or to null. */
-  readonly checkClient?: (socket: TLSSocket) => Promise<string | null>;
   readonly onSecure: (socket: TLSSocket) => void;
   readonly logger: Logger;
 }
 
 /** Performs the server side of TLS handshakes on connections that a listener has accepted. */
 export class TlsAcceptor {
-  readonly #options: TlsAcceptorOptions;
   readonly #server: Server;
   readonly #limited: LimitedLog;
   readonly #queue = new HandshakeQueue();
 
-  constructor(options: TlsAcceptorOptions) {
-    this.#options = options;
+  constructor(private readonly options: TlsAcceptorOptions) {
     this.#limited = new LimitedLog(options.logger);
     this.#server = createServer({
       requestCert: options.requiresClientCertificate,
@@ -159,47 +141,44 @@ export class TlsAcceptor {
       ALPNCallback: ({ protocols }) => options.chooseProtocol(protocols) ?? undefined,
     });
     this.#server.on('secureConnection', (socket) => void this.#onSecure(socket));
-    this.#server.on('tlsClientError', (error, socket) => this.#reject(socket, causeOf(error)));
+    this.#server.on('tlsClientError', (error, socket) =>
+      this.#reject(socket, whyHandshakeFailed(error)),
+    );
   }
 
   accept(socket: Socket): void {
-    this.#queue.add(socket, () => this.#handshake(socket));
+    this.#queue.add(socket, () => void this.#handshake(socket));
   }
 
-  #handshake(socket: Socket): void {
-    this.#options.source.current().then(
-      (material) => {
-        if (socket.destroyed) return;
-        setServerContext(this.#server, material.context);
-        this.#server.emit('connection', socket);
-      },
-      (thrown: unknown) => this.#reject(socket, asError(thrown).message),
-    );
+  async #handshake(socket: Socket): Promise<void> {
+    try {
+      const { context } = await this.options.source.current();
+      if (socket.destroyed) return;
+      setServerContext(this.#server, context);
+      this.#server.emit('connection', socket);
+    } catch (thrown) {
+      this.#reject(socket, asError(thrown).message);
+    }
   }
 
   async #onSecure(socket: TLSSocket): Promise<void> {
-    if (isDisconnected(socket)) {
-      socket.destroy();
-      return;
-    }
+    if (isDisconnected(socket)) return this.#reject(socket, null);
     socket.on('error', () => socket.destroy());
-    const refusal = await this.#refusalOf(socket).catch(
-      (thrown: unknown) => asError(thrown).message,
-    );
+    const refusal = await this.#check(socket).catch((thrown: unknown) => asError(thrown).message);
     if (refusal !== null) this.#reject(socket, refusal);
-    else if (!socket.destroyed) this.#options.onSecure(socket);
+    else if (!socket.destroyed) this.options.onSecure(socket);
   }
 
-  async #refusalOf(socket: TLSSocket): Promise<string | null> {
-    const { requiresClientCertificate, revocations, checkClient } = this.#options;
-    const untrusted = requiresClientCertificate ? untrustedReason(socket) : null;
-    const refusal = untrusted ?? (await checkClient?.(socket)) ?? null;
+  /** Resolves to the reason for a rejection, or to null. */
+  async #check(socket: TLSSocket): Promise<string | null> {
+    const { revocations, checkClient } = this.options;
+    const refusal = await checkClient(socket);
     if (refusal !== null || socket.destroyed) return refusal;
     return revocations?.admit(socket) ?? null;
   }
 
   #reject(socket: Socket, reason: string | null): void {
-    const remoteAddress = remoteAddressOf(socket);
+    const remoteAddress = remoteIp(socket);
     socket.on('error', () => undefined);
     socket.destroy();
     // Port scans and health checks close the connection without a handshake. They are not logged.
@@ -213,11 +192,10 @@ export class TlsAcceptor {
 }
 
 /** The reason for a failed handshake. Null if the client closed the connection. */
-export function causeOf(error: Error): string | null {
-  const { reason, code } = error as Error & { reason?: string; code?: string };
+export function whyHandshakeFailed({ reason, code, message }: TlsError): string | null {
   if (code === 'ECONNRESET') return null;
   if (reason === 'http request' || reason === 'wrong version number') {
     return 'the peer does not use TLS';
   }
-  return reason ?? error.message;
+  return reason ?? message;
 }

@@ -1,10 +1,10 @@
 import {
   createHash,
   createPublicKey,
-  createSign,
   generateKeyPairSync,
   type KeyObject,
   randomBytes,
+  sign,
   X509Certificate,
 } from 'node:crypto';
 import { mkdir, readFile } from 'node:fs/promises';
@@ -12,8 +12,9 @@ import { isIP } from 'node:net';
 import { join } from 'node:path';
 import { asError } from '../lib/errors.js';
 import { replaceFile } from '../lib/files.js';
+import { shortHost } from '../net/peer-address.js';
 import { TlsFileError } from './certificate-files.js';
-import { der, derInteger, derOid, derText, derTime, Tag } from './der.js';
+import { der, derInteger, derOid, derTime, Tag } from './der.js';
 
 const OID = {
   ecdsaWithSha256: '1.2.840.10045.4.3.2',
@@ -64,8 +65,6 @@ export interface CertificateRequest {
 export interface MadeCertificate extends Issuer {
   readonly cert: string;
   readonly keyPem: string;
-  /** In hexadecimal. */
-  readonly serial: string;
 }
 
 /** Creates a key (P-256) and a certificate for it (RFC 5280). */
@@ -73,39 +72,41 @@ export function makeCertificate(request: CertificateRequest): MadeCertificate {
   const { privateKey, publicKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
   const issuer = request.issuer ?? { name: request.name, key: privateKey };
   return {
-    ...signCertificate({ ...request, issuer }, publicKey),
+    cert: signCertificate({ ...request, issuer }, publicKey),
     name: request.name,
     key: privateKey,
     keyPem: privateKey.export({ type: 'pkcs8', format: 'pem' }).toString(),
   };
 }
 
-/** Creates a certificate for an existing key. */
+/** Creates a certificate for an existing key, as PEM. */
 export function signCertificate(
   request: CertificateRequest & { readonly issuer: Issuer },
   publicKey: KeyObject,
-): Pick<MadeCertificate, 'cert' | 'serial'> {
+): string {
   const { issuer } = request;
-  const serial = randomBytes(16);
+  const extensions = sequence(
+    ...usageExtensions(request),
+    // Strict clients, such as those in Python 3.13, reject a certificate without the key ids.
+    extension(OID.subjectKeyId, false, der(Tag.OCTET_STRING, keyId(publicKey))),
+    extension(OID.authorityKeyId, false, sequence(der(0x80, keyId(createPublicKey(issuer.key))))),
+  );
   const toBeSigned = sequence(
-    der(0xa0, derInteger(Buffer.from([2]))), // version 3
-    derInteger(serial),
+    der(0xa0, derInteger(Buffer.of(2))), // version 3
+    derInteger(randomBytes(16)), // serial number
     ALGORITHM,
     nameDer(issuer.name),
     sequence(derTime(request.from), derTime(request.until)),
     nameDer(request.name),
     publicKey.export({ type: 'spki', format: 'der' }),
-    der(0xa3, sequence(...extensionsOf(request), ...keyIds(publicKey, issuer))),
+    der(0xa3, extensions),
   );
-  return {
-    cert: pem('CERTIFICATE', signed(toBeSigned, issuer.key)),
-    serial: serial.toString('hex'),
-  };
+  return pem('CERTIFICATE', signed(toBeSigned, issuer.key));
 }
 
 /** Adds the signature to the content of a certificate or revocation list. */
 export function signed(toBeSigned: Buffer, key: KeyObject): Buffer {
-  const signature = createSign('sha256').update(toBeSigned).sign(key);
+  const signature = sign('sha256', toBeSigned, key);
   return sequence(toBeSigned, ALGORITHM, der(Tag.BIT_STRING, Buffer.alloc(1), signature));
 }
 
@@ -117,12 +118,11 @@ export function sequence(...parts: readonly Buffer[]): Buffer {
 export const ALGORITHM = sequence(derOid(OID.ecdsaWithSha256));
 
 export function nameDer({ organization, commonName }: DistinguishedName): Buffer {
-  const part = (oid: string, text: string): Buffer =>
-    der(Tag.SET, sequence(derOid(oid), derText(text)));
-  return sequence(
-    ...(organization === undefined ? [] : [part(OID.organization, organization)]),
-    ...(commonName === undefined ? [] : [part(OID.commonName, commonName)]),
-  );
+  const part = (oid: string, text?: string) =>
+    text === undefined
+      ? ABSENT
+      : der(Tag.SET, sequence(derOid(oid), der(Tag.UTF8_STRING, Buffer.from(text))));
+  return sequence(part(OID.organization, organization), part(OID.commonName, commonName));
 }
 
 export function pem(label: string, bytes: Buffer): string {
@@ -130,50 +130,42 @@ export function pem(label: string, bytes: Buffer): string {
   return [`-----BEGIN ${label}-----`, ...lines, `-----END ${label}-----`, ''].join('\n');
 }
 
-const TRUE = der(Tag.BOOLEAN, Buffer.from([0xff]));
+const TRUE = der(Tag.BOOLEAN, Buffer.of(0xff));
+/** Stands for an optional field that is left out. */
+const ABSENT = Buffer.alloc(0);
 
 function extension(oid: string, isCritical: boolean, content: Buffer): Buffer {
-  return sequence(derOid(oid), ...(isCritical ? [TRUE] : []), der(Tag.OCTET_STRING, content));
+  return sequence(derOid(oid), isCritical ? TRUE : ABSENT, der(Tag.OCTET_STRING, content));
 }
 
-/** Strict clients, such as those in Python 3.13, reject a certificate without these extensions. */
-function keyIds(publicKey: KeyObject, issuer: Issuer): Buffer[] {
-  const idOf = (key: KeyObject): Buffer =>
-    createHash('sha256')
-      .update(key.export({ type: 'spki', format: 'der' }))
-      .digest()
-      .subarray(0, 20);
-  return [
-    extension(OID.subjectKeyId, false, der(Tag.OCTET_STRING, idOf(publicKey))),
-    extension(OID.authorityKeyId, false, sequence(der(0x80, idOf(createPublicKey(issuer.key))))),
-  ];
+function keyId(key: KeyObject): Buffer {
+  const spki = key.export({ type: 'spki', format: 'der' });
+  return createHash('sha256').update(spki).digest().subarray(0, 20);
 }
 
-function extensionsOf({
+function usageExtensions({
   isAuthority = false,
   pathLength,
   hosts,
   usages = ['server', 'client'],
 }: CertificateRequest): Buffer[] {
   if (isAuthority) {
-    const limit = pathLength === undefined ? [] : [derInteger(Buffer.of(pathLength))];
+    const limit = pathLength === undefined ? ABSENT : derInteger(Buffer.of(pathLength));
     return [
-      extension(OID.basicConstraints, true, sequence(TRUE, ...limit)),
+      extension(OID.basicConstraints, true, sequence(TRUE, limit)),
       // keyCertSign and cRLSign
-      extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.from([1, 0x06]))),
+      extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(1, 0x06))),
     ];
   }
-  const purposes = usages.map((usage) =>
-    derOid(usage === 'server' ? OID.serverAuth : OID.clientAuth),
-  );
+  const purposes = usages.map((usage) => derOid(OID[`${usage}Auth`]));
   return [
     extension(OID.basicConstraints, true, sequence()),
     // digitalSignature
-    extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.from([7, 0x80]))),
+    extension(OID.keyUsage, true, der(Tag.BIT_STRING, Buffer.of(7, 0x80))),
     extension(OID.extendedKeyUsage, false, sequence(...purposes)),
-    ...(hosts.length === 0
-      ? []
-      : [extension(OID.alternativeNames, false, sequence(...hosts.map(hostDer)))]),
+    hosts.length === 0
+      ? ABSENT
+      : extension(OID.alternativeNames, false, sequence(...hosts.map(hostDer))),
   ];
 }
 
@@ -185,23 +177,12 @@ function hostDer(host: string): Buffer {
 
 /** The sixteen bytes of an IPv6 address. */
 function addressBytes(address: string): Buffer {
-  const short = new URL(`http://[${address}]`).hostname.slice(1, -1);
-  const [head = '', tail] = short.split('::');
-  const groups = (text: string): string[] => (text === '' ? [] : text.split(':'));
-  const [before, after] = [groups(head), groups(tail ?? '')];
-  const zeros = Array<string>(8 - before.length - after.length).fill('0');
-  const all = [...before, ...zeros, ...after].map((group) => parseInt(group, 16));
-  return Buffer.from(all.flatMap((group) => [group >>> 8, group & 0xff]));
-}
-
-export interface AutoTlsOptions {
-  /**
-   * The directory of the files: `fixtures/client` or `fixtures/peer` in the data directory, as in
-   * etcd.
-   */
-  readonly directory: string;
-  readonly hosts: readonly string[];
-  readonly validityYears: number;
+  const [before = [], after = []] = shortHost(address)
+    .split('::')
+    .map((part) => part.match(/\w+/g) ?? []);
+  const zeros = Array<string>(8 - before.length - after.length).fill('');
+  const groups = [...before, ...zeros, ...after];
+  return Buffer.from(groups.map((group) => group.padStart(4, '0')).join(''), 'hex');
 }
 
 /**
@@ -214,53 +195,36 @@ export const CLOCK_TOLERANCE_MS = 5 * 60_000;
  * Creates a self-signed certificate at the first start, and a new one when it has expired.
  * Connections are encrypted, but the identity of the server is not verified. Rejects with
  * TlsFileError.
+ *
+ * @param directory `fixtures/client` or `fixtures/peer` in the data directory, as in etcd
+ * @returns the paths of the files
  */
-export async function autoTls(
-  options: AutoTlsOptions,
-): Promise<{ readonly cert: string; readonly key: string }> {
-  const cert = join(options.directory, 'cert.pem');
-  const key = join(options.directory, 'key.pem');
+export async function autoTls(directory: string, hosts: readonly string[], validityYears: number) {
+  const files = { cert: join(directory, 'cert.pem'), key: join(directory, 'key.pem') };
+  if (await isStillValid(files.cert, files.key)) return files;
   try {
-    if (!(await isStillGood(cert, key))) await make(options, cert, key);
-  } catch (thrown) {
-    throw new TlsFileError(
-      `${options.directory}: cannot make a certificate: ${asError(thrown).message}`,
-      {
-        cause: thrown,
-      },
-    );
+    const until = new Date();
+    const made = makeCertificate({
+      name: { organization: 'raftkv' },
+      hosts,
+      from: Date.now() - CLOCK_TOLERANCE_MS,
+      until: until.setUTCFullYear(until.getUTCFullYear() + validityYears),
+    });
+    await mkdir(directory, { recursive: true, mode: 0o700 });
+    await replaceFile(files.key, (file) => file.writeFile(made.keyPem));
+    await replaceFile(files.cert, (file) => file.writeFile(made.cert));
+    return files;
+  } catch (cause) {
+    const { message } = asError(cause);
+    throw new TlsFileError(`${directory}: cannot make a certificate: ${message}`, { cause });
   }
-  return { cert, key };
 }
 
-async function isStillGood(cert: string, key: string): Promise<boolean> {
+async function isStillValid(cert: string, key: string): Promise<boolean> {
   try {
     await readFile(key);
     return Date.parse(new X509Certificate(await readFile(cert)).validTo) > Date.now();
   } catch {
     return false;
-  }
-}
-
-async function make(
-  { directory, hosts, validityYears }: AutoTlsOptions,
-  cert: string,
-  key: string,
-): Promise<void> {
-  const now = new Date();
-  const until = new Date(now);
-  until.setUTCFullYear(now.getUTCFullYear() + validityYears);
-  const made = makeCertificate({
-    name: { organization: 'raftkv' },
-    hosts,
-    from: now.getTime() - CLOCK_TOLERANCE_MS,
-    until: until.getTime(),
-  });
-  await mkdir(directory, { recursive: true, mode: 0o700 });
-  for (const [path, text] of [
-    [key, made.keyPem],
-    [cert, made.cert],
-  ] as const) {
-    await replaceFile(path, (file) => file.writeFile(text));
   }
 }

@@ -1,4 +1,3 @@
-import { isIP } from 'node:net';
 import {
   checkServerIdentity,
   type DetailedPeerCertificate,
@@ -6,28 +5,28 @@ import {
   type TLSSocket,
 } from 'node:tls';
 import { resolveAddress, resolveHost } from '../lib/names.js';
-import { unmapped } from '../net/peer-address.js';
+import { shortHost, unmapped } from '../net/peer-address.js';
 
 /**
  * Returns the common name of a certificate, or null if it has none. If there are several, it
  * returns the last one, as Go does.
  */
-function commonNameOf({ subject }: Pick<PeerCertificate, 'subject'>): string | null {
+function readCommonName({ subject }: PeerCertificate): string | null {
   // Node returns an array if there are several common names, although its types do not say so.
   const names = [subject.CN].flat();
   return names.at(-1) || null;
 }
 
 /** The certificate of the other end. Null without one, and when the connection has closed. */
-export function peerCertificateOf(socket: TLSSocket): PeerCertificate | null {
+export function readPeerCertificate(socket: TLSSocket): PeerCertificate | null {
   const certificate = socket.getPeerCertificate() as PeerCertificate | null;
   return certificate?.raw === undefined ? null : certificate;
 }
 
 /** The common name in the client's certificate. Null without a verified certificate. */
-export function peerCommonNameOf(socket: TLSSocket): string | null {
-  const certificate = socket.authorized ? peerCertificateOf(socket) : null;
-  return certificate && commonNameOf(certificate);
+export function verifiedCommonName(socket: TLSSocket): string | null {
+  const certificate = socket.authorized ? readPeerCertificate(socket) : null;
+  return certificate && readCommonName(certificate);
 }
 
 /** The certificate of the peer, followed by the known certificates of its issuers. */
@@ -45,31 +44,27 @@ export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertif
 /** The reason why the peer's certificate is not trusted. Null if it is. */
 export function untrustedReason(socket: TLSSocket): string | null {
   if (socket.authorized) return null;
-  if (!peerCertificateOf(socket)) return 'no certificate was shown';
-  // `authorizationError` is declared as an Error, but is actually a code.
-  return describeVerifyError(String(socket.authorizationError));
+  if (!readPeerCertificate(socket)) return 'it presented no certificate';
+  // `authorizationError` is declared as an Error, but is actually an error code of OpenSSL.
+  const code = String(socket.authorizationError);
+  if (UNKNOWN_AUTHORITY.includes(code)) return 'its certificate is signed by an unknown authority';
+  return VERIFY_ERRORS[code] ?? `its certificate is refused (${code})`;
 }
 
-/** Describes an error code of OpenSSL about a certificate. */
-export function describeVerifyError(code: string): string {
-  switch (code) {
-    case 'CERT_HAS_EXPIRED':
-      return 'its certificate has expired';
-    case 'CERT_NOT_YET_VALID':
-      return 'its certificate is not valid yet';
-    case 'INVALID_PURPOSE':
-      return 'its certificate is not meant for this end of a connection';
-    case 'DEPTH_ZERO_SELF_SIGNED_CERT':
-    case 'SELF_SIGNED_CERT_IN_CHAIN':
-    case 'UNABLE_TO_GET_ISSUER_CERT':
-    case 'UNABLE_TO_GET_ISSUER_CERT_LOCALLY':
-    case 'UNABLE_TO_VERIFY_LEAF_SIGNATURE':
-    case 'CERT_SIGNATURE_FAILURE':
-      return 'its certificate is signed by an unknown authority';
-    default:
-      return `its certificate is refused (${code})`;
-  }
-}
+const VERIFY_ERRORS: Readonly<Record<string, string>> = {
+  CERT_HAS_EXPIRED: 'its certificate has expired',
+  CERT_NOT_YET_VALID: 'its certificate is not valid yet',
+  INVALID_PURPOSE: 'its certificate is not meant for this end of a connection',
+};
+
+const UNKNOWN_AUTHORITY = [
+  'DEPTH_ZERO_SELF_SIGNED_CERT',
+  'SELF_SIGNED_CERT_IN_CHAIN',
+  'UNABLE_TO_GET_ISSUER_CERT',
+  'UNABLE_TO_GET_ISSUER_CERT_LOCALLY',
+  'UNABLE_TO_VERIFY_LEAF_SIGNATURE',
+  'CERT_SIGNATURE_FAILURE',
+];
 
 /** Restricts which trusted certificates are accepted. At least one of the two lists is empty. */
 export interface AllowedNames {
@@ -92,10 +87,10 @@ export function notAllowedReason(
 ): string | null {
   if (!hasAllowList(allowed)) return null;
   const { commonNames, hostnames } = allowed;
-  const name = commonNameOf(certificate);
+  const name = readCommonName(certificate);
   if (name !== null && commonNames.includes(name)) return null;
   if (hostnames.some((host) => isGoodFor(certificate, host))) return null;
-  return `its certificate (${name ?? 'without a common name'}) is none of those allowed`;
+  return `its certificate (${name ?? 'without a common name'}) is not an allowed one`;
 }
 
 /** As in Go, only subject alternative names count, not the common name. */
@@ -147,7 +142,7 @@ export function notMemberReason(
   const { subjectaltname, ext_key_usage: usages } = certificate;
   if (hosts && !hosts.some((host) => isGoodFor(certificate, host))) {
     const names =
-      subjectaltname ?? `no host, only the common name ${commonNameOf(certificate) ?? '""'}`;
+      subjectaltname ?? `no host, only the common name ${readCommonName(certificate) ?? '""'}`;
     return (
       `its certificate names ${names}, ` +
       `expected ${hosts.join(' or ') || 'the host of a peer URL'}`
@@ -188,6 +183,5 @@ async function isFromOneOf(
  * Normalizes an address. An IPv4-mapped IPv6 address becomes IPv4, and IPv6 gets its short form.
  */
 function plainAddress(address: string): string {
-  const plain = unmapped(address).replace(/%.*$/, '');
-  return isIP(plain) === 6 ? new URL(`http://[${plain}]`).hostname : plain;
+  return shortHost(unmapped(address).replace(/%.*$/, ''));
 }

@@ -1,9 +1,13 @@
 import type { Socket } from 'node:net';
-import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 import { UPGRADE_THROUGH_BRIDGE } from '../lib/version.js';
-import { ask, read, send, withinTime } from '../net/handshake.js';
-import { CLOSED_AT_ONCE, protocolOf, START_BYTES, wrongAnswerReason } from '../net/protocols.js';
+import { read, send, withinTime } from '../net/handshake.js';
+import {
+  CLOSED_AT_ONCE,
+  detectProtocol,
+  START_BYTES,
+  wrongAnswerReason,
+} from '../net/protocols.js';
 import { type Loader, OpenConnections, reloading } from './reloading.js';
 import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
 
@@ -25,6 +29,14 @@ const NOT_SUPPORTED = Buffer.from(
   'HTTP/1.1 505 HTTP Version Not Supported\r\nConnection: close\r\n\r\n' +
     'This is the peer port of raftkv. Clients use the client port.\n',
 );
+const WRONG_PROTOCOL = {
+  TLS:
+    'it uses TLS, but this port does not; use the same scheme in the peer URL of this member ' +
+    'and in --listen-peer-urls',
+  'HTTP/1.1':
+    'it speaks HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another program; ' +
+    'a proxy between members must forward TCP',
+};
 const SAME_FILE = 'give all members the same --peer-secret-file';
 
 /** One secret, or two while it is being replaced. */
@@ -50,10 +62,15 @@ export class PeerSecret {
     isOptional: boolean,
     logger: Logger,
   ): Promise<PeerSecret> {
-    const create = ([first, ...others]: Secrets) =>
-      Promise.all([deriveKey(first), ...others.map(deriveKey)]);
-    const log = { reloaded: 'reloaded the peer secret', failed: 'cannot reload the peer secret' };
-    const load = await reloading({ ...source, ...log, create }, logger);
+    const load = await reloading(
+      {
+        ...source,
+        reloaded: 'reloaded the peer secret',
+        failed: 'cannot reload the peer secret',
+        create: ([first, ...others]) => Promise.all([deriveKey(first), ...others.map(deriveKey)]),
+      },
+      logger,
+    );
     // Concurrent handshakes share one read, so a new key is derived only once.
     let loading: Promise<Keys> | null = null;
     const keys = () => (loading ??= load().finally(() => (loading = null)));
@@ -72,7 +89,7 @@ export class PeerSecret {
         throw new Error(`the peer uses another secret; ${SAME_FILE}`);
       }
       if (!answer.equals(NO_SECRET)) {
-        throw new Error(wrongAnswerReason(answer) ?? 'the peer is another program');
+        throw new Error(wrongAnswerReason(answer) ?? 'the peer is not a raftkv member');
       }
       if (this.isOptional) return socket;
       throw new Error('the peer has no --peer-secret-file');
@@ -89,16 +106,16 @@ export class PeerSecret {
 }
 
 /**
- * Sends the greeting. Release 0.2.0 closes such a connection and logs a misleading reason, so the
- * error here includes upgrade advice.
+ * Sends the greeting, and reads the answer. Release 0.2.0 closes such a connection and logs a
+ * misleading reason, so the error here includes upgrade advice.
  */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
-    return await ask(socket, greeting);
-  } catch (thrown) {
-    if (asError(thrown).message !== CLOSED_AT_ONCE) throw thrown;
+    await send(socket, greeting);
+    return await read(socket, START_BYTES);
+  } catch {
     const advice = `If it runs raftkv 0.2.0, ${UPGRADE_THROUGH_BRIDGE}`;
-    throw new Error(`${CLOSED_AT_ONCE}. ${advice}`, { cause: thrown });
+    throw new Error(socket.errored?.message ?? `${CLOSED_AT_ONCE}. ${advice}`);
   }
 }
 
@@ -113,7 +130,12 @@ export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise
     if (start.equals(OUTDATED_HELLO)) {
       throw new Error(`it runs raftkv 0.2.0; ${UPGRADE_THROUGH_BRIDGE}`);
     }
-    await rejectOtherProtocol(socket, start);
+    const protocol = detectProtocol(start);
+    if (protocol === 'TLS' || protocol === 'HTTP/1.1') {
+      // The HTTP error response shows either kind of caller that this is the wrong port.
+      await send(socket, NOT_SUPPORTED);
+      throw new Error(WRONG_PROTOCOL[protocol]);
+    }
     if (secret?.isOptional === false) {
       throw new Error('it does not use a secret; set --peer-secret-file there');
     }
@@ -132,21 +154,4 @@ async function answerGreeting(socket: Socket, secret: PeerSecret | null): Promis
   await send(socket, key?.id ?? OTHER_SECRET);
   if (key === undefined) throw new Error(`it uses another secret; ${SAME_FILE}`);
   return secret.watch(await key.accept(socket), key);
-}
-
-/**
- * Rejects a caller that speaks TLS or HTTP/1.1. The HTTP error response shows either kind of caller
- * that this is the wrong port.
- */
-async function rejectOtherProtocol(socket: Socket, start: Buffer): Promise<void> {
-  const protocol = protocolOf(start);
-  if (protocol !== 'TLS' && protocol !== 'HTTP/1.1') return;
-  await send(socket, NOT_SUPPORTED);
-  throw new Error(
-    protocol === 'TLS'
-      ? 'it uses TLS, but this port does not; use the same scheme in the peer URL of this member ' +
-          'and in --listen-peer-urls'
-      : 'it speaks HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another program; ' +
-          'a proxy between members must forward TCP',
-  );
 }

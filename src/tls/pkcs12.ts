@@ -46,14 +46,14 @@ export function pkcs12(
   );
   const content = sequence(typed(OID.data, octets(bags)));
   const version = derInteger(Buffer.of(3));
-  return sequence(version, typed(OID.data, octets(content)), macOf(content, password));
+  return sequence(version, typed(OID.data, octets(content)), macData(content, password));
 }
 
 /**
  * Builds MacData with the default of one iteration. The key is derived as in RFC 7292, appendix
  * B.2.
  */
-function macOf(content: Buffer, password: string): Buffer {
+function macData(content: Buffer, password: string): Buffer {
   const salt = randomBytes(16);
   const repeated = (bytes: Buffer) =>
     Buffer.alloc(BLOCK_BYTES * Math.ceil(bytes.length / BLOCK_BYTES), bytes);

@@ -4,7 +4,7 @@ import type { Logger } from '../lib/logger.js';
 import {
   DEFAULT_RULES,
   type NamedFile,
-  TlsFileSource,
+  openTlsFiles,
   type TlsRules,
   type TlsSource,
 } from './certificate-files.js';
@@ -15,6 +15,7 @@ import {
   hasAllowList,
   notAllowedReason,
   notMemberReason,
+  untrustedReason,
   wrongOriginReason,
 } from './peer-certificate.js';
 import { RevocationList } from './revocation-list.js';
@@ -48,10 +49,7 @@ export interface ServerTls {
   readonly source: TlsSource;
   readonly revocations: RevocationList | null;
   readonly requiresClientCertificate: boolean;
-  /**
-   * Checks a client whose certificate is trusted. Resolves to the reason for a rejection, or to
-   * null.
-   */
+  /** Checks the certificate of a client. Resolves to the reason for a rejection, or to null. */
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
   /**
    * Returns why a trusted certificate does not belong to the member with peer URLs at `hosts`, or
@@ -78,19 +76,15 @@ export interface PortTls {
   readonly client: ClientTls;
 }
 
-let system: Promise<ClientTls> | null = null;
+let systemSource: Promise<TlsSource> | undefined;
 
 /**
  * The settings for connecting to an https URL when no TLS options are given. The server's
  * certificate must be from an authority that the system trusts.
  */
-export function systemTls(): Promise<ClientTls> {
-  const open = async (): Promise<ClientTls> => ({
-    source: await TlsFileSource.open({ cert: null, key: null, ca: null }, DEFAULT_RULES),
-    verifies: true,
-    allowed: ANY_NAME,
-  });
-  return (system ??= open());
+export async function systemTls(): Promise<ClientTls> {
+  systemSource ??= openTlsFiles({ cert: null, key: null, ca: null }, DEFAULT_RULES);
+  return { source: await systemSource, verifies: true, allowed: ANY_NAME };
 }
 
 /** Reads the files of the plan. Rejects with TlsFileError if one is unusable. */
@@ -107,19 +101,12 @@ export async function openTls(
   let { cert, key, clientCert, clientKey } = plan;
   if (plan.isAuto) {
     const directory = join(own.dataDir, 'fixtures', own.port);
-    const made = await autoTls({
-      directory,
-      hosts: own.hosts,
-      validityYears: plan.autoValidityYears,
-    });
-    const named = (path: string): NamedFile => ({
-      option: own.port === 'peer' ? '--peer-auto-tls' : '--auto-tls',
-      path,
-    });
-    cert = clientCert = named(made.cert);
-    key = clientKey = named(made.key);
+    const made = await autoTls(directory, own.hosts, plan.autoValidityYears);
+    const option = own.port === 'peer' ? '--peer-auto-tls' : '--auto-tls';
+    cert = clientCert = { option, path: made.cert };
+    key = clientKey = { option, path: made.key };
   }
-  const source = await TlsFileSource.open({ cert, key, ca }, rules, logger);
+  const source = await openTlsFiles({ cert, key, ca }, rules, logger);
   const revocations = crl && (await RevocationList.open(crl, logger));
   const isSame = cert?.path === clientCert?.path && key?.path === clientKey?.path;
   const clientFiles = { cert: clientCert, key: clientKey, ca };
@@ -130,7 +117,8 @@ export async function openTls(
       requiresClientCertificate,
       checkClient: async (socket) => {
         if (!requiresClientCertificate) return null;
-        const refusal = notAllowedReason(socket.getPeerCertificate(), allowed);
+        const refusal =
+          untrustedReason(socket) ?? notAllowedReason(socket.getPeerCertificate(), allowed);
         return refusal ?? (plan.checksOrigin ? wrongOriginReason(socket) : null);
       },
       // A list of allowed certificates replaces the comparison with the peer URLs.
@@ -140,7 +128,7 @@ export async function openTls(
           : null,
     },
     client: {
-      source: isSame ? source : await TlsFileSource.open(clientFiles, rules, logger),
+      source: isSame ? source : await openTlsFiles(clientFiles, rules, logger),
       revocations,
       verifies: !plan.isAuto,
       allowed,
@@ -152,27 +140,27 @@ export async function openTls(
  * Cipher suites that Go and OpenSSL have in common, by their names in Go. Suites of TLS 1.3 have
  * the same names in both, and are always allowed.
  */
-const OPENSSL_NAMES: ReadonlyMap<string, string> = new Map([
-  ['TLS_RSA_WITH_AES_128_CBC_SHA', 'AES128-SHA'],
-  ['TLS_RSA_WITH_AES_256_CBC_SHA', 'AES256-SHA'],
-  ['TLS_RSA_WITH_AES_128_CBC_SHA256', 'AES128-SHA256'],
-  ['TLS_RSA_WITH_AES_128_GCM_SHA256', 'AES128-GCM-SHA256'],
-  ['TLS_RSA_WITH_AES_256_GCM_SHA384', 'AES256-GCM-SHA384'],
-  ['TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA', 'ECDHE-ECDSA-AES128-SHA'],
-  ['TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA', 'ECDHE-ECDSA-AES256-SHA'],
-  ['TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA', 'ECDHE-RSA-AES128-SHA'],
-  ['TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA', 'ECDHE-RSA-AES256-SHA'],
-  ['TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256', 'ECDHE-ECDSA-AES128-SHA256'],
-  ['TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256', 'ECDHE-RSA-AES128-SHA256'],
-  ['TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256', 'ECDHE-ECDSA-AES128-GCM-SHA256'],
-  ['TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384', 'ECDHE-ECDSA-AES256-GCM-SHA384'],
-  ['TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256', 'ECDHE-RSA-AES128-GCM-SHA256'],
-  ['TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384', 'ECDHE-RSA-AES256-GCM-SHA384'],
-  ['TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305', 'ECDHE-ECDSA-CHACHA20-POLY1305'],
-  ['TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256', 'ECDHE-ECDSA-CHACHA20-POLY1305'],
-  ['TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305', 'ECDHE-RSA-CHACHA20-POLY1305'],
-  ['TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256', 'ECDHE-RSA-CHACHA20-POLY1305'],
-]);
+const OPENSSL_NAMES: Readonly<Record<string, string>> = {
+  TLS_RSA_WITH_AES_128_CBC_SHA: 'AES128-SHA',
+  TLS_RSA_WITH_AES_256_CBC_SHA: 'AES256-SHA',
+  TLS_RSA_WITH_AES_128_CBC_SHA256: 'AES128-SHA256',
+  TLS_RSA_WITH_AES_128_GCM_SHA256: 'AES128-GCM-SHA256',
+  TLS_RSA_WITH_AES_256_GCM_SHA384: 'AES256-GCM-SHA384',
+  TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA: 'ECDHE-ECDSA-AES128-SHA',
+  TLS_ECDHE_ECDSA_WITH_AES_256_CBC_SHA: 'ECDHE-ECDSA-AES256-SHA',
+  TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA: 'ECDHE-RSA-AES128-SHA',
+  TLS_ECDHE_RSA_WITH_AES_256_CBC_SHA: 'ECDHE-RSA-AES256-SHA',
+  TLS_ECDHE_ECDSA_WITH_AES_128_CBC_SHA256: 'ECDHE-ECDSA-AES128-SHA256',
+  TLS_ECDHE_RSA_WITH_AES_128_CBC_SHA256: 'ECDHE-RSA-AES128-SHA256',
+  TLS_ECDHE_ECDSA_WITH_AES_128_GCM_SHA256: 'ECDHE-ECDSA-AES128-GCM-SHA256',
+  TLS_ECDHE_ECDSA_WITH_AES_256_GCM_SHA384: 'ECDHE-ECDSA-AES256-GCM-SHA384',
+  TLS_ECDHE_RSA_WITH_AES_128_GCM_SHA256: 'ECDHE-RSA-AES128-GCM-SHA256',
+  TLS_ECDHE_RSA_WITH_AES_256_GCM_SHA384: 'ECDHE-RSA-AES256-GCM-SHA384',
+  TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305: 'ECDHE-ECDSA-CHACHA20-POLY1305',
+  TLS_ECDHE_ECDSA_WITH_CHACHA20_POLY1305_SHA256: 'ECDHE-ECDSA-CHACHA20-POLY1305',
+  TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305: 'ECDHE-RSA-CHACHA20-POLY1305',
+  TLS_ECDHE_RSA_WITH_CHACHA20_POLY1305_SHA256: 'ECDHE-RSA-CHACHA20-POLY1305',
+};
 const TLS13_SUITES = [
   'TLS_AES_128_GCM_SHA256',
   'TLS_AES_256_GCM_SHA384',
@@ -180,11 +168,11 @@ const TLS13_SUITES = [
 ] as const;
 
 /** All valid values of `--cipher-suites`. */
-export const CIPHER_SUITES: readonly string[] = [...OPENSSL_NAMES.keys(), ...TLS13_SUITES];
+export const CIPHER_SUITES: readonly string[] = [...Object.keys(OPENSSL_NAMES), ...TLS13_SUITES];
 
 /** Converts names from CIPHER_SUITES to Node's notation. */
-export function ciphersOf(suites: readonly string[]): string {
-  const older = suites.flatMap((suite) => OPENSSL_NAMES.get(suite) ?? []);
+export function toOpenSslCiphers(suites: readonly string[]): string {
+  const older = suites.flatMap((suite) => OPENSSL_NAMES[suite] ?? []);
   // Without these suites Node would disable TLS 1.3. Go does not let users select them either.
   return [...older, ...TLS13_SUITES].join(':');
 }

@@ -2,7 +2,7 @@ import type { Socket } from 'node:net';
 import { isDeepStrictEqual } from 'node:util';
 import { asError } from '../lib/errors.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
-import { remoteAddressOf } from '../net/peer-address.js';
+import { remoteIp } from '../net/peer-address.js';
 
 /** How a value is made from files. Both functions throw if the files are unusable. */
 export interface Loader<Content, T> {
@@ -72,18 +72,18 @@ export class OpenConnections<T> {
   }
 
   async #recheck(): Promise<void> {
-    if (this.#checks.size > 0) this.#closeForbidden(await this.reload());
-    if (this.#checks.size > 0) this.#timer?.refresh();
-    else this.#timer = null;
-  }
-
-  #closeForbidden(value: T): void {
+    if (this.#checks.size === 0) {
+      this.#timer = null;
+      return;
+    }
+    const value = await this.reload();
     for (const [socket, check] of this.#checks) {
       const reason = check(value);
       if (reason === null) continue;
-      const remoteAddress = remoteAddressOf(socket);
+      const remoteAddress = remoteIp(socket);
       this.#log.warn(reason, { remoteAddress, reason }, 'closed a connection');
       socket.destroy();
     }
+    this.#timer?.refresh();
   }
 }

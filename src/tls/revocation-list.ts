@@ -45,8 +45,12 @@ export class RevocationList {
     } catch (thrown) {
       return asError(thrown).message;
     }
-    const reason = this.#whyRevoked(serials);
-    if (reason === null) this.#open.add(socket, () => this.#whyRevoked(serials));
+    const whyRevoked = () => {
+      const found = serials.find((serial) => this.#revoked.has(serial));
+      return found === undefined ? null : `certificate serial ${found} revoked`;
+    };
+    const reason = whyRevoked();
+    if (reason === null) this.#open.add(socket, whyRevoked);
     return reason;
   }
 
@@ -56,11 +60,6 @@ export class RevocationList {
     this.#revoked = revokedSerials(this.file, bytes);
     if (this.#bytes) this.logger.info({ file: this.file.path }, 'reloaded the revocation list');
     this.#bytes = bytes;
-  }
-
-  #whyRevoked(serials: readonly string[]): string | null {
-    const found = serials.find((serial) => this.#revoked.has(serial));
-    return found === undefined ? null : `certificate serial ${found} revoked`;
   }
 }
 
@@ -78,35 +77,28 @@ function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
   try {
     return new Set(lists.flatMap(serialsIn));
   } catch (thrown) {
-    throw new TlsFileError(`${named(file)} is no revocation list, as PEM or DER`, {
+    throw new TlsFileError(`${named(file)} is not a revocation list in PEM or DER format`, {
       cause: thrown,
     });
   }
 }
 
 function serialsIn(list: Buffer): string[] {
-  const [signed] = partsOf(readDer(list)[0]);
-  const revoked = partsOf(signed).find(
-    (part, position) => part.tag === Tag.SEQUENCE && isEntries(part, position),
-  );
-  return revoked === undefined ? [] : partsOf(revoked).map((entry) => serialOf(partsOf(entry)[0]));
+  const [signed] = readSequence(readDer(list)[0]);
+  // The entries follow the algorithm and the issuer, which are sequences too. Later fields have
+  // other tags.
+  const revoked = readSequence(signed)
+    .slice(3)
+    .find(({ tag, content }) => tag === Tag.SEQUENCE && content[0] === Tag.SEQUENCE);
+  return revoked ? readSequence(revoked).map((entry) => readSerial(readSequence(entry)[0])) : [];
 }
 
-/**
- * The entries follow the algorithm and the issuer, which are sequences too. Later fields have other
- * tags.
- */
-function isEntries({ content }: DerValue, position: number): boolean {
-  if (position < 3) return false;
-  return content.length === 0 || content[0] === Tag.SEQUENCE;
-}
-
-function partsOf(value: DerValue | undefined): DerValue[] {
+function readSequence(value: DerValue | undefined): DerValue[] {
   if (value?.tag !== Tag.SEQUENCE) throw new RangeError('expected a sequence');
   return readDer(value.content);
 }
 
-function serialOf(value: DerValue | undefined): string {
+function readSerial(value: DerValue | undefined): string {
   if (value?.tag !== Tag.INTEGER) throw new RangeError('expected a serial number');
   return normalSerial(value.content.toString('hex'));
 }

@@ -11,9 +11,9 @@ import { createSecureContext, createServer, type TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { DisconnectedError } from '../net/handshake.js';
 import { secureConnection } from './client-handshake.js';
-import { causeOf, HandshakeQueue } from './listeners.js';
+import { whyHandshakeFailed, HandshakeQueue } from './listeners.js';
 import { signCertificate } from './make-certificate.js';
-import { ANY_NAME, peerCertificateOf } from './peer-certificate.js';
+import { ANY_NAME, readPeerCertificate } from './peer-certificate.js';
 
 /* Members of all releases must derive the same key, so these two values never change. */
 const SALT = 'raftkv peer secret';
@@ -24,21 +24,14 @@ const KEY_BYTES = 32;
 export const KEY_ID_BYTES = 8;
 const NAME = { commonName: 'raftkv-peer' };
 
+export type SecretKey = Readonly<Awaited<ReturnType<typeof deriveKey>>>;
+
 /**
  * The key pair that all members derive from a secret. Both ends of a TLS 1.3 connection present it,
  * and accept only this public key. They ignore the rest of the certificate, so clocks and host
  * names do not matter.
  */
-export interface SecretKey {
-  readonly secret: string;
-  /** Identifies the key in a greeting. The id is public. */
-  readonly id: Buffer;
-  /** The two sides of the handshake. Both reject with the reason if it fails. */
-  connect(socket: Socket): Promise<TLSSocket>;
-  accept(socket: Socket): Promise<TLSSocket>;
-}
-
-export async function deriveKey(secret: string): Promise<SecretKey> {
+export async function deriveKey(secret: string) {
   const scalar = await promisify(pbkdf2)(secret, SALT, ITERATIONS, KEY_BYTES, 'sha256');
   const curve = createECDH('prime256v1');
   curve.setPrivateKey(scalar);
@@ -52,22 +45,22 @@ export async function deriveKey(secret: string): Promise<SecretKey> {
     y: point.toString('base64url', 1 + KEY_BYTES),
   };
   const key = createPrivateKey({ key: jwk, format: 'jwk' });
-  const { cert } = signCertificate(
+  const cert = signCertificate(
     { name: NAME, issuer: { name: NAME, key }, hosts: [], from: 0, until: Date.UTC(9999, 0) },
     createPublicKey(key),
   );
   const pem = key.export({ type: 'pkcs8', format: 'pem' });
   const options = { cert, key: pem, ca: cert, minVersion: 'TLSv1.3' } as const;
   const material = { context: createSecureContext(options), expiresAt: null, certificates: [] };
-  const source = { current: () => Promise.resolve(material) };
+  const source = { current: async () => material };
   const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
 
   const requireSameKey = (secure: TLSSocket): TLSSocket => {
     // Use `raw`, because `pubkey` has a different type in Deno.
-    const raw = peerCertificateOf(secure)?.raw;
+    const raw = readPeerCertificate(secure)?.raw;
     if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
     secure.destroy();
-    throw new Error('it names the secret, but does not have its key');
+    throw new Error('it claims to have the secret, but does not have its key');
   };
   const queue = new HandshakeQueue();
   const accept = (socket: Socket) =>
@@ -80,14 +73,16 @@ export async function deriveKey(secret: string): Promise<SecretKey> {
       queue.add(socket, () =>
         createServer({ ...options, requestCert: true, rejectUnauthorized: false })
           .on('secureConnection', (secure) => resolve(secure.on('error', () => secure.destroy())))
-          .on('tlsClientError', (error) => fail(causeOf(error)))
+          .on('tlsClientError', (error) => fail(whyHandshakeFailed(error)))
           .emit('connection', socket),
       );
-    });
+    }).then(requireSameKey);
   return {
     secret,
+    /** Identifies the key in a greeting. The id is public. */
     id: createHash('sha256').update(point).digest().subarray(0, KEY_ID_BYTES),
-    connect: (socket) => secureConnection(socket, client).then(requireSameKey),
-    accept: (socket) => accept(socket).then(requireSameKey),
+    /** The two sides of the handshake. Both reject with the reason if it fails. */
+    connect: (socket: Socket) => secureConnection(socket, client).then(requireSameKey),
+    accept,
   };
 }

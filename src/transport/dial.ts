@@ -1,13 +1,12 @@
-import { connect, isIP, type Socket } from 'node:net';
-import type { Dialed } from '../http2/client.js';
+import { once } from 'node:events';
+import { connect, isIP } from 'node:net';
 import { asError } from '../lib/errors.js';
 import { lookupUntil } from '../lib/names.js';
 import { onAbort } from '../lib/on-abort.js';
+import { isSecureUrl, parseEndpoint } from '../net/urls.js';
 import { secureConnection } from '../tls/client-handshake.js';
-import { isSecureUrl } from '../tls/listeners.js';
 import type { PeerSecret } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
-import { authorityOf, dialTargetOf, hostOf } from './peer-urls.js';
 
 /**
  * A connection attempt is abandoned when nothing has arrived for this long, because TCP retransmits
@@ -48,26 +47,14 @@ export class RejectedError extends Error {}
  */
 export async function dial(
   url: string,
-  { tls, secret, serverName: host = hostOf(url) }: PeerSecurity,
+  { tls, secret, serverName }: PeerSecurity,
   signal: AbortSignal,
-): Promise<Dialed> {
-  const socket = await open(url, signal);
-  try {
-    const outer = isSecureUrl(url)
-      ? await secureConnection(socket, { ...(tls ?? (await systemTls())), host })
-      : socket;
-    const stream = secret ? await secret.connect(outer) : outer;
-    socket.setTimeout(0);
-    return { stream, authority: authorityOf(url) };
-  } catch (thrown) {
-    throw new RejectedError(asError(thrown).message);
-  }
-}
-
-async function open(url: string, signal: AbortSignal): Promise<Socket> {
-  const target = dialTargetOf(url);
+) {
+  const endpoint = parseEndpoint(url);
+  if (endpoint === null) throw new Error('the URL is not valid');
+  const { path, host, port, authority } = endpoint;
   const socket = connect({
-    ...target,
+    ...(path ? { path } : { host, port }),
     // The lookup outlives this attempt, so that a later attempt can use the answer from a slow DNS
     // server.
     lookup: lookupUntil(signal),
@@ -80,21 +67,32 @@ async function open(url: string, signal: AbortSignal): Promise<Socket> {
     'close',
     onAbort(signal, () => socket.destroy(new Error('closed by this member'))),
   );
-  let isResolving = 'host' in target && isIP(target.host) === 0;
+  let isResolving = !path && isIP(host) === 0;
   socket.once('lookup', () => (isResolving = false));
   socket.setTimeout(SILENCE_MS, () => {
     const from = isResolving ? ' from DNS' : '';
     socket.destroy(new Error(`no answer${from} within ${SILENCE_MS / 1000} s`));
   });
-  await new Promise<void>((resolve, reject) => {
-    // The error listener is never removed, so that later errors are not unhandled.
-    socket.once('connect', resolve).on('error', (error) => reject(reasonOf(error)));
-  });
-  return socket;
+  // The error listener is never removed, so that later errors are not unhandled.
+  socket.on('error', () => undefined);
+  await once(socket, 'connect').catch((error: Error) => Promise.reject(toDialError(error)));
+  try {
+    const outer = isSecureUrl(url)
+      ? await secureConnection(socket, {
+          ...(tls ?? (await systemTls())),
+          host: serverName ?? host,
+        })
+      : socket;
+    const stream = secret ? await secret.connect(outer) : outer;
+    socket.setTimeout(0);
+    return { stream, authority };
+  } catch (thrown) {
+    throw new RejectedError(asError(thrown).message);
+  }
 }
 
 /** If a host has several addresses, the error contains one error for each. */
-function reasonOf(error: NodeJS.ErrnoException): Error {
+function toDialError(error: NodeJS.ErrnoException): Error {
   const errors =
     error instanceof AggregateError ? (error.errors as NodeJS.ErrnoException[]) : [error];
   const tried = errors.filter(({ code }) => !UNUSABLE_FAMILY.includes(code));

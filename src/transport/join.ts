@@ -1,13 +1,18 @@
-import { CallError } from '../http2/client.js';
+import { CallError, GrpcClient } from '../http2/client.js';
 import { asError } from '../lib/errors.js';
+import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
+import { onAbort } from '../lib/on-abort.js';
 import { type AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.join.js';
-import type { ClusterDescription } from '../rpc/generated/raftkv.raft.js';
-import type { CallContext, CallStatus, UnaryHandler } from '../rpc/handlers.js';
+import { type ClusterDescription, RaftService } from '../rpc/generated/raftkv.raft.js';
+import type { Input } from '../rpc/message.js';
+import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
-import type { PeerSecurity } from './dial.js';
-import { callOnce, describeCluster } from './transport.js';
+import { dial, type PeerSecurity } from './dial.js';
 
-/* The client and the server of the service in proto/join.proto. */
+/*
+ * The calls that a process makes without identifying as a member (proto/join.proto). Each has its
+ * own connection, and rejects with the reason if there is no valid response.
+ */
 
 /** Longer than a membership change takes with the default timeouts. */
 export const ADMIT_TIMEOUT_MS = 10_000;
@@ -23,63 +28,20 @@ export interface JoinHandler {
   admit(args: AdmitArgs): Promise<ClusterDescription>;
 }
 
-/** Returns why the caller cannot be the replica with these peer URLs, or null. */
-export type ReplicaCheck = (call: CallContext, peerURLs: readonly string[]) => CallStatus | null;
-
-export function joinMethods(
-  handler: JoinHandler,
-  check: ReplicaCheck,
-): [path: string, handler: UnaryHandler][] {
-  const { DescribeReplica, Admit } = JoinService;
-  const describe: UnaryHandler = (_request, _call, reply) =>
-    reply(null, DescribeReplica.response.encode(handler.describe()));
-  const admit: UnaryHandler = (request, call, reply) => {
-    const args = Admit.request.decode(request);
-    const refusal = check(call, args.peerURLs);
-    if (refusal) return reply(refusal);
-    handler.admit(args).then(
-      (cluster) => reply(null, Admit.response.encode(cluster)),
-      (thrown: unknown) => reply({ code: Status.UNAVAILABLE, message: asError(thrown).message }),
-    );
-  };
-  return [
-    [DescribeReplica.path, describe],
-    [Admit.path, admit],
-  ];
-}
-
-/** Rejects with the reason if there is no valid response. */
-async function describeReplica(
-  url: string,
-  security: PeerSecurity,
-  timeoutMs: number,
-  signal: AbortSignal,
-): Promise<Replica> {
-  const { path, request, response } = JoinService.DescribeReplica;
-  const call = { path, request: request.encode({}), timeoutMs };
-  const replica = response.decode(await callOnce(url, security, call, signal));
-  if (replica.id === 0n || replica.peerURLs.length === 0) {
-    throw new Error('the response has no id or no peer URL');
-  }
-  return replica;
-}
-
-/** Describes a member that has data. This works even if the member lacks the Join service. */
-async function describeMember(...call: Parameters<typeof describeCluster>): Promise<Replica> {
-  const cluster = await describeCluster(...call);
-  const own = cluster.members.find(({ id }) => id === cluster.memberId);
-  if (own === undefined) throw new Error('it does not belong to the cluster that it describes');
-  return Replica.decode(Replica.encode({ id: own.id, peerURLs: own.peerURLs, cluster }));
+export interface PeerCall extends PeerSecurity {
+  readonly url: string;
+  readonly timeoutMs: number;
+  readonly signal?: AbortSignal;
 }
 
 /**
  * Asks a replica to describe itself. While a static cluster migrates to `--join`, some of its
  * members lack the Join service.
  */
-export function askReplica(...call: Parameters<typeof describeReplica>): Promise<Replica> {
-  return describeReplica(...call).catch((thrown: unknown) => {
+export function askReplica(call: PeerCall): Promise<Replica> {
+  return describeReplica(call).catch((thrown: unknown) => {
     if (!(thrown instanceof CallError) || thrown.code !== Status.UNIMPLEMENTED) throw thrown;
-    return describeMember(...call);
+    return describeMember(call);
   });
 }
 
@@ -87,21 +49,57 @@ export function askReplica(...call: Parameters<typeof describeReplica>): Promise
  * Asks a member of a static cluster to describe itself. Such a member offers the Join service only
  * while it has no data.
  */
-export function askStaticMember(...call: Parameters<typeof describeReplica>): Promise<Replica> {
-  return describeMember(...call).catch((thrown: unknown) => {
+export function askStaticMember(call: PeerCall): Promise<Replica> {
+  return describeMember(call).catch((thrown: unknown) => {
     if (asError(thrown).message !== NO_CLUSTER_YET) throw thrown;
-    return describeReplica(...call).catch(() => Promise.reject(asError(thrown)));
+    return describeReplica(call).catch(() => Promise.reject(asError(thrown)));
   });
 }
 
-/** Rejects with the reason if the member at `url` has not added the replica. */
-export async function requestAdmission(
-  url: string,
-  security: PeerSecurity,
-  args: AdmitArgs,
-  signal: AbortSignal,
-): Promise<ClusterDescription> {
-  const { path, request, response } = JoinService.Admit;
-  const call = { path, request: request.encode(args), timeoutMs: ADMIT_TIMEOUT_MS };
-  return response.decode(await callOnce(url, security, call, signal));
+/** Asks a member to add this replica. */
+export function requestAdmission(call: PeerCall, args: AdmitArgs): Promise<ClusterDescription> {
+  return callOnce(call, JoinService.Admit, args);
+}
+
+/** Asks a member which cluster it belongs to. */
+export async function describeCluster(call: PeerCall): Promise<ClusterDescription> {
+  const cluster = await callOnce(call, RaftService.DescribeCluster, {});
+  if (cluster.members.some(({ id }) => id === 0n)) {
+    throw new Error('the response names a member with id 0');
+  }
+  return cluster;
+}
+
+/** Describes a member that has data. This works even if the member lacks the Join service. */
+async function describeMember(call: PeerCall): Promise<Replica> {
+  const cluster = await describeCluster(call);
+  const own = cluster.members.find(({ id }) => id === cluster.memberId);
+  if (own === undefined) throw new Error('it does not belong to the cluster that it describes');
+  return Replica.decode(Replica.encode({ id: own.id, peerURLs: own.peerURLs, cluster }));
+}
+
+async function describeReplica(call: PeerCall): Promise<Replica> {
+  const replica = await callOnce(call, JoinService.DescribeReplica, {});
+  if (replica.id === 0n || replica.peerURLs.length === 0) {
+    throw new Error('the response has no id or no peer URL');
+  }
+  return replica;
+}
+
+async function callOnce<Request, Response>(
+  { url, timeoutMs, signal, ...security }: PeerCall,
+  { path, request, response }: Method<Request, Response>,
+  args: Input<Request>,
+): Promise<Response> {
+  const client = new GrpcClient({
+    dial: (closing) => dial(url, security, closing),
+    maxMessageBytes: MAX_MESSAGE_BYTES,
+  });
+  const removeListener = signal && onAbort(signal, () => client.close());
+  try {
+    return response.decode(await client.call(path, request.encode(args), timeoutMs));
+  } finally {
+    removeListener?.();
+    client.close();
+  }
 }

@@ -45,62 +45,58 @@ export interface Rpcs {
 }
 
 export type RpcName = keyof Rpcs;
+export type Args<N extends RpcName> = Rpcs[N]['args'];
+export type Reply<N extends RpcName> = Rpcs[N]['reply'];
 
-interface Rpc<N extends RpcName> {
-  /**
-   * The name of the response field. It is a constant because concatenating strings for each message
-   * is much slower.
-   */
-  readonly reply: `${N}Reply`;
-  /** The member that the arguments name as their sender. */
-  senderOf(args: Rpcs[N]['args']): raft.MemberId;
-  /** @throws MalformedMessageError if no correct member would send these arguments */
-  check?(args: Rpcs[N]['args']): void;
-}
-
-export const rpcs: { readonly [N in RpcName]: Rpc<N> } = {
-  requestVote: {
-    reply: 'requestVoteReply',
-    senderOf: (args) => args.candidateId,
-    check: checkVote,
-  },
-  appendEntries: {
-    reply: 'appendEntriesReply',
-    senderOf: (args) => args.leaderId,
-    check: checkEntries,
-  },
-  installSnapshot: {
-    reply: 'installSnapshotReply',
-    senderOf: (args) => args.leaderId,
-    check: checkSnapshot,
-  },
-  timeoutNow: { reply: 'timeoutNowReply', senderOf: (args) => args.leaderId },
-  forwardProposals: { reply: 'forwardProposalsReply', senderOf: (args) => args.originId },
-  readIndex: { reply: 'readIndexReply', senderOf: (args) => args.originId },
-  forwardRequest: { reply: 'forwardRequestReply', senderOf: (args) => args.originId },
-  callPeer: { reply: 'callPeerReply', senderOf: (args) => args.originId },
+/** Answers the requests of peers. Null means that there is no reply. */
+export type RequestHandler = {
+  readonly [N in RpcName]: (args: Args<N>) => Promise<Reply<N> | null>;
 };
 
+/**
+ * The response field of each RPC. These are constants, because concatenating strings for each
+ * message is much slower.
+ */
+const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
+  requestVote: 'requestVoteReply',
+  appendEntries: 'appendEntriesReply',
+  installSnapshot: 'installSnapshotReply',
+  timeoutNow: 'timeoutNowReply',
+  forwardProposals: 'forwardProposalsReply',
+  readIndex: 'readIndexReply',
+  forwardRequest: 'forwardRequestReply',
+  callPeer: 'callPeerReply',
+};
+
+/** The member that the arguments name as their sender. */
+export function claimedSender(args: Args<RpcName>): raft.MemberId {
+  if ('leaderId' in args) return args.leaderId;
+  return 'originId' in args ? args.originId : args.candidateId;
+}
+
 /** Encodes a request as a PeerMessage. */
-export function encodeArgs<N extends RpcName>(name: N, args: Rpcs[N]['args'], number = 0): Buffer {
+export function encodeArgs<N extends RpcName>(name: N, args: Args<N>, number = 0): Buffer {
   if (name === 'appendEntries') {
-    const parts = encodeAppendEntries(args as raft.AppendEntriesArgs);
+    // The entries are the last field. They are passed as a list of parts, and copied only once.
+    const message = args as raft.AppendEntriesArgs;
+    const records = recordViews(message.entries);
+    const recordsBytes = records.reduce((sum, { length }) => sum + length, 0);
+    const head = new WireWriter();
+    AppendEntriesArgs.write(head, message);
+    const parts = [head.delimited(7, recordsBytes).finish(), ...records];
     return new WireWriter().fixed53(1, number).bytes(2, parts).finish();
   }
   const request = { case: name, value: args } as PeerMessage['request'];
   return PeerMessage.encode({ number, request });
 }
 
-export function responseOf<N extends RpcName>(
-  name: N,
-  reply: Rpcs[N]['reply'],
-): PeerMessage['response'] {
-  return { case: rpcs[name].reply, value: reply } as PeerMessage['response'];
+export function toResponse<N extends RpcName>(name: N, reply: Reply<N>): PeerMessage['response'] {
+  return { case: REPLY_FIELDS[name], value: reply } as PeerMessage['response'];
 }
 
 /** Encodes a response as a PeerMessage. */
-export function encodeReply<N extends RpcName>(name: N, reply: Rpcs[N]['reply']): Buffer {
-  return PeerMessage.encode({ response: responseOf(name, reply) });
+export function encodeReply<N extends RpcName>(name: N, reply: Reply<N>): Buffer {
+  return PeerMessage.encode({ response: toResponse(name, reply) });
 }
 
 /** Buffers in the result are views into `bytes`. @throws MalformedMessageError */
@@ -109,42 +105,30 @@ export function decodeMessage(bytes: Uint8Array): PeerMessage {
 }
 
 /** Buffers in the result are views into `bytes`. @throws MalformedMessageError */
-export function decodeArgs<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs[N]['args'] {
+export function decodeArgs<N extends RpcName>(name: N, bytes: Uint8Array): Args<N> {
   const { request } = decodeMessage(bytes);
   if (request?.case !== name) throw malformed(`expected a request ${name}`);
   return receivedArgs(name, request.value);
 }
 
 /** @throws MalformedMessageError */
-export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Rpcs[N]['reply'] {
+export function decodeReply<N extends RpcName>(name: N, bytes: Uint8Array): Reply<N> {
   return receivedReply(name, decodeMessage(bytes).response);
-}
-
-/**
- * Encodes AppendEntriesArgs as a list of parts, with the entries as the last field, so that the
- * entries are copied only once.
- */
-function encodeAppendEntries(args: raft.AppendEntriesArgs): Uint8Array[] {
-  const records = recordViews(args.entries);
-  const recordsBytes = records.reduce((sum, { length }) => sum + length, 0);
-  const writer = new WireWriter();
-  AppendEntriesArgs.write(writer, args);
-  return [writer.delimited(7, recordsBytes).finish(), ...records];
 }
 
 /**
  * @param message the decoded arguments
  * @throws MalformedMessageError if no correct member would send them
  */
-export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs[N]['args'] {
-  let args = message as Rpcs[N]['args'];
-  if (name === 'appendEntries') args = withEntries(message as AppendEntriesArgs);
-  if (name === 'installSnapshot') args = withConfiguration(message as InstallSnapshotArgs);
+export function receivedArgs<N extends RpcName>(name: N, message: unknown): Args<N> {
+  let args = message as Args<N>;
+  if (name === 'appendEntries') args = receivedEntries(message as AppendEntriesArgs);
+  if (name === 'installSnapshot') args = receivedSnapshot(message as InstallSnapshotArgs);
+  if (name === 'requestVote') checkVote(message as raft.RequestVoteArgs);
   // Terms begin at 1: no member sends a request in term 0.
   if ('term' in args && args.term === 0) {
     throw malformed('request from a peer has term 0, expected 1 or more');
   }
-  rpcs[name].check?.(args);
   return args;
 }
 
@@ -152,14 +136,17 @@ export function receivedArgs<N extends RpcName>(name: N, message: unknown): Rpcs
 export function receivedReply<N extends RpcName>(
   name: N,
   response: PeerMessage['response'],
-): Rpcs[N]['reply'] {
-  if (response?.case !== rpcs[name].reply) {
+): Reply<N> {
+  if (response?.case !== REPLY_FIELDS[name]) {
     throw malformed(`the response to ${name} is ${response?.case}`);
   }
   return response.value;
 }
 
-function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
+function receivedEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
+  const entries = decodeEntries(message.records);
+  checkEntries(message, entries);
+  // This is a hot path, on which an object literal is faster than a spread.
   return {
     term: message.term,
     leaderId: message.leaderId,
@@ -167,7 +154,7 @@ function withEntries(message: AppendEntriesArgs): raft.AppendEntriesArgs {
     prevLogTerm: message.prevLogTerm,
     prevLogChecksum: message.prevLogChecksum,
     logSummary: message.logSummary,
-    entries: decodeEntries(message.records),
+    entries,
     leaderCommit: message.leaderCommit,
     round: message.round,
     replicatedIndex: message.replicatedIndex,
@@ -197,14 +184,14 @@ function checkVote({ term, lastLogTerm, logSummary }: raft.RequestVoteArgs): voi
  * The entries must start right after prevLogIndex. Terms never decrease along a log, and never
  * exceed the leader's own term (§5.3, §5.4).
  */
-function checkEntries(args: raft.AppendEntriesArgs): void {
+function checkEntries(args: AppendEntriesArgs, entries: readonly raft.LogEntry[]): void {
   checkTermHistory(args.logSummary?.termHistory);
-  const [first] = args.entries;
+  const [first] = entries;
   if (first && first.index !== args.prevLogIndex + 1) {
     throw malformed(`entries begin at index ${first.index}, expected ${args.prevLogIndex + 1}`);
   }
   let term = args.prevLogTerm;
-  for (const entry of args.entries) {
+  for (const entry of entries) {
     if (entry.term < term) {
       throw malformed(`entry ${entry.index} has term ${entry.term}, expected at least ${term}`);
     }
@@ -215,13 +202,10 @@ function checkEntries(args: raft.AppendEntriesArgs): void {
   }
 }
 
-function withConfiguration({ snapshot, ...args }: InstallSnapshotArgs): raft.InstallSnapshotArgs {
+function receivedSnapshot({ snapshot, ...args }: InstallSnapshotArgs): raft.InstallSnapshotArgs {
   if (!snapshot?.configuration) throw malformed('snapshot has no configuration');
+  const { term } = args;
   const configuration = configurationFrom(snapshot.configuration);
-  return { ...args, snapshot: { ...snapshot, configuration } };
-}
-
-function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   checkTermHistory(snapshot.termHistory);
   if (snapshot.term > term) {
     throw malformed(`snapshot has term ${snapshot.term}, above the leader's ${term}`);
@@ -229,9 +213,10 @@ function checkSnapshot({ term, snapshot }: raft.InstallSnapshotArgs): void {
   if (snapshot.index > MAX_SNAPSHOT_INDEX) {
     throw malformed(`snapshot has index ${snapshot.index}, expected at most ${MAX_SNAPSHOT_INDEX}`);
   }
-  if (!isWellFormed(snapshot.configuration)) {
+  if (!isWellFormed(configuration)) {
     throw malformed('snapshot has no voters, or lists of members that are unsorted or disagree');
   }
+  return { ...args, snapshot: { ...snapshot, configuration } };
 }
 
 function malformed(problem: string): MalformedMessageError {

@@ -1,4 +1,3 @@
-import { setTimeout as sleep } from 'node:timers/promises';
 import { GrpcClient } from '../http2/client.js';
 import { backoffMs } from '../lib/backoff.js';
 import { SystemClock } from '../lib/clock.js';
@@ -8,15 +7,23 @@ import { formatId } from '../lib/ids.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
 import { VERSION } from '../lib/version.js';
+import { within } from '../net/within.js';
 import type { MemberId } from '../raft/messages.js';
-import type { PeerCallHandler, PeerHandler } from '../raft/ports.js';
 import { type Introduction, type PeerMessage, RaftService } from '../rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 import { dial, type PeerSecurity, PortClosedError, RejectedError } from './dial.js';
 import type { Handshake } from './handshake.js';
-import { receivedArgs, responseOf, type RpcName, type Rpcs, rpcs } from './messages.js';
+import {
+  type Args,
+  claimedSender,
+  receivedArgs,
+  type Reply,
+  type RequestHandler,
+  toResponse,
+  type RpcName,
+} from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';
 
@@ -37,13 +44,6 @@ export interface PeerOptions extends PeerSecurity {
    */
   readonly mayBeAbsent?: (id: MemberId) => boolean;
 }
-
-/** Answers the requests of peers. */
-export type RequestHandler = PeerHandler & PeerCallHandler;
-
-type Methods = {
-  readonly [N in RpcName]: (args: Rpcs[N]['args']) => Promise<Rpcs[N]['reply'] | null>;
-};
 
 /** The connections for one kind of message. */
 class Line {
@@ -71,6 +71,7 @@ export class Peer {
    * For entries, snapshots and forwarded proposals, so that other messages never wait behind them.
    */
   readonly #entries = new Line(true);
+  readonly #lines = [this.#messages, this.#entries];
   readonly #closing = new AbortController();
   /**
    * Notified when a connection was opened or has ended, and when an attempt to connect has failed.
@@ -78,8 +79,6 @@ export class Peer {
   readonly #changed = new Condition();
   /** The URLs at which nothing listens. */
   readonly #closedUrls = new Set<string>();
-  /** The incarnation ID of the process at the other end of each connection. */
-  readonly #incarnationIds = new WeakMap<PeerStream, bigint | undefined>();
   readonly #logger: Logger;
   readonly #limitedLog: LimitedLog;
 
@@ -98,7 +97,7 @@ export class Peer {
     this.#logger = options.logger.child({ peer: formatId(id) });
     this.#limitedLog = new LimitedLog(this.#logger);
     if (urls.length > 0) {
-      for (const line of [this.#messages, this.#entries]) void this.#keepConnected(line);
+      for (const line of this.#lines) void this.#keepConnected(line);
     }
   }
 
@@ -107,31 +106,30 @@ export class Peer {
    * ones.
    */
   get isDown(): boolean {
-    const isConnected = this.#messages.stream !== null || this.#entries.stream !== null;
-    return !isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
+    return !this.#isConnected && this.urls.length > 0 && this.#closedUrls.size === this.urls.length;
+  }
+
+  get #isConnected(): boolean {
+    return this.#lines.some(({ stream }) => stream);
   }
 
   close(): void {
     this.#closing.abort();
     const status = { code: Status.CANCELLED, message: 'closed by this member' };
-    for (const { incoming } of [this.#messages, this.#entries]) incoming?.close(status);
+    for (const { incoming } of this.#lines) incoming?.close(status);
   }
 
   /** Sends a request. Resolves to null when there is no reply. */
-  call<N extends RpcName>(name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+  call<N extends RpcName>(name: N, args: Args<N>): Promise<Reply<N> | null> {
     const line = isForEntries(name, args) ? this.#entries : this.#messages;
     return line.stream?.call(name, args) ?? this.#callLater(line, name, args);
   }
 
   /** Waits for the connection attempt in progress, if any, and then sends the request. */
-  async #callLater<N extends RpcName>(
-    line: Line,
-    name: N,
-    args: Rpcs[N]['args'],
-  ): Promise<Rpcs[N]['reply'] | null> {
+  async #callLater<N extends RpcName>(line: Line, name: N, args: Args<N>) {
     while (line.stream === null && line.isConnecting) await this.#changed.wait();
     if (line.stream) return line.stream.call(name, args);
-    this.onFailure();
+    this.meter.sentFailures++;
     return null;
   }
 
@@ -149,17 +147,16 @@ export class Peer {
   /** Whether the process with this incarnation ID still answers on its connection. */
   async isRunning(incarnationId: bigint): Promise<boolean> {
     const { stream } = this.#messages;
-    if (!stream || this.#incarnationIds.get(stream) !== incarnationId) return false;
+    if (stream?.incarnationId !== incarnationId) return false;
     const reply = stream.call('callPeer', {
       originId: this.options.memberId,
       request: { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } },
     });
-    return (await Promise.race([reply, sleep(2 * KEEPALIVE_MS, null, { ref: false })])) !== null;
+    return (await within(2 * KEEPALIVE_MS, reply)) !== null;
   }
 
   /** Called when both ends have introduced themselves. */
-  #begin(stream: PeerStream, { version, incarnation }: Introduction): void {
-    this.#incarnationIds.set(stream, incarnation?.id);
+  #begin(stream: PeerStream, { version }: Introduction): void {
     stream.begin(this);
     // Members run different versions during an upgrade, but that should not last long.
     if (version !== this.meter.version && version !== VERSION) {
@@ -174,21 +171,16 @@ export class Peer {
   // Callbacks for the streams.
 
   onEnd(stream: PeerStream, reason: string): void {
-    for (const line of [this.#messages, this.#entries]) {
+    for (const line of this.#lines) {
       if (line.own === stream) line.own = null;
       if (line.incoming === stream) line.incoming = null;
     }
     this.#changed.notifyAll();
-    if (this.#messages.stream || this.#entries.stream || this.#closing.signal.aborted) return;
+    if (this.#isConnected || this.#closing.signal.aborted) return;
     this.meter.isActive = false;
     this.meter.disconnections++;
     const level = this.options.mayBeAbsent?.(this.id) ? 'info' : 'warn';
     this.#logger[level]({ reason }, 'peer is unreachable');
-  }
-
-  /** A request got no reply. */
-  onFailure(): void {
-    this.meter.sentFailures++;
   }
 
   onMalformed(reason: string): void {
@@ -213,14 +205,14 @@ export class Peer {
     try {
       const { case: name, value } = request;
       const args = receivedArgs(name, value);
-      const sender = senderOf(name, args);
+      const sender = claimedSender(args);
       if (sender !== this.id) {
         throw new MalformedMessageError(
-          `member ${formatId(this.id)} sends a request of ${formatId(sender)}`,
+          `member ${formatId(this.id)} sent a request on behalf of ${formatId(sender)}`,
         );
       }
       const reply = await handle(requests, name, args);
-      return reply ? responseOf(name, reply) : failure('the member does not reply');
+      return reply ? toResponse(name, reply) : failure('the member did not reply');
     } catch (thrown) {
       if (thrown instanceof MalformedMessageError) throw thrown;
       this.meter.receivedFailures++;
@@ -302,20 +294,12 @@ export class Peer {
   }
 }
 
-export function isForEntries<N extends RpcName>(name: N, args: Rpcs[N]['args']): boolean {
-  if (name === 'appendEntries') return (args as Rpcs['appendEntries']['args']).entries.length > 0;
+export function isForEntries<N extends RpcName>(name: N, args: Args<N>): boolean {
+  if (name === 'appendEntries') return (args as Args<'appendEntries'>).entries.length > 0;
   return name === 'installSnapshot' || name === 'forwardProposals';
 }
 
-function senderOf<N extends RpcName>(name: N, args: Rpcs[N]['args']): MemberId {
-  return rpcs[name].senderOf(args);
-}
-
-function handle<N extends RpcName>(
-  methods: Methods,
-  name: N,
-  args: Rpcs[N]['args'],
-): Promise<Rpcs[N]['reply'] | null> {
+function handle<N extends RpcName>(methods: RequestHandler, name: N, args: Args<N>) {
   return methods[name](args);
 }
 

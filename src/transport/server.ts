@@ -7,26 +7,28 @@ import { asError } from '../lib/errors.js';
 import { MAX_MESSAGE_BYTES } from '../lib/limits.js';
 import { LimitedLog } from '../lib/logger.js';
 import { DisconnectedError } from '../net/handshake.js';
-import { remoteAddressOf } from '../net/peer-address.js';
+import { remoteIp } from '../net/peer-address.js';
+import { isSecureUrl, parseEndpoint } from '../net/urls.js';
+import { AdmitArgs, JoinService, Replica } from '../rpc/generated/raftkv.join.js';
 import {
-  type ClusterDescription,
+  ClusterDescription,
   type Introduction,
   RaftService,
 } from '../rpc/generated/raftkv.raft.js';
 import type { CallContext, CallStatus, StreamHandler, UnaryHandler } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { openListeners, TlsAcceptor } from '../tls/listeners.js';
-import { peerCertificateOf } from '../tls/peer-certificate.js';
+import { readPeerCertificate } from '../tls/peer-certificate.js';
 import { acceptCaller } from '../tls/peer-secret.js';
 import type { ServerTls } from '../tls/port-tls.js';
-import { type JoinHandler, joinMethods, NO_CLUSTER_YET } from './join.js';
-import type { PeerOptions, RequestHandler } from './peer.js';
-import { hostOf, PEER_URL } from './peer-urls.js';
+import { type JoinHandler, NO_CLUSTER_YET } from './join.js';
+import type { RequestHandler } from './messages.js';
+import type { PeerOptions } from './peer.js';
 import { PeerStream } from './stream.js';
 import type { GrpcTransport } from './transport.js';
 
 /** Options for the peer port of a member, or of a replica that is not a member yet. */
-export interface PeerPortOptions {
+interface PeerPortOptions {
   /** `http://host:port` or https. Port 0 selects a free port. */
   readonly listenUrls: readonly string[];
   /** For the https URLs. */
@@ -75,32 +77,19 @@ export function startPeerServer(
   options: PeerServerOptions,
 ): Promise<PeerServer> {
   transport.serve(options.handler);
-  return openPeerPort(transport.options, options, (logRejection) => [
-    [RaftService.Stream.path, streamHandler(transport, options, logRejection)],
-  ]);
-}
-
-/**
- * Answers other replicas while this replica is not a member yet.
- * @throws ListenError
- */
-export function startJoiningMemberServer(
-  own: Pick<PeerOptions, 'logger' | 'secret'>,
-  options: PeerPortOptions,
-): Promise<PeerServer> {
-  const refuse: StreamHandler = (call) => {
-    call.end({ code: Status.UNAVAILABLE, message: 'the peer is no member yet' });
-    return { onMessage() {}, onEnd() {}, onCancel() {} };
-  };
-  return openPeerPort(own, options, () => [[RaftService.Stream.path, refuse]]);
+  return openPeerPort(transport.options, options, transport);
 }
 
 type OnRejected = (remoteAddress: string, reason: string) => void;
 
-async function openPeerPort(
+/**
+ * @param transport undefined for a replica that is not a member yet
+ * @throws ListenError
+ */
+export async function openPeerPort(
   own: Pick<PeerOptions, 'logger' | 'secret'>,
   options: PeerPortOptions,
-  streamsOf: (onRejected: OnRejected) => [path: string, handler: StreamHandler][],
+  transport?: GrpcTransport,
 ): Promise<PeerServer> {
   const { logger, secret = null } = own;
   const { tls } = options;
@@ -110,10 +99,11 @@ async function openPeerPort(
 
   const budget = options.budget ?? new MemoryBudget({ logger });
   const unary = describeService(options, logRejection);
-  const streams = new Map(streamsOf(logRejection));
+  const onStream = transport ? streamHandler(transport, options, logRejection) : refuseStream;
+  const streams = new Map([[RaftService.Stream.path, onStream]]);
   const server = new GrpcServer({
     tables: [{ unary, streams }],
-    statusOf: (error: Error): CallStatus => ({ code: Status.INTERNAL, message: error.message }),
+    statusOf: ({ message }) => ({ code: Status.INTERNAL, message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
     budget,
@@ -133,8 +123,8 @@ async function openPeerPort(
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {
-    const remoteAddress = remoteAddressOf(socket) ?? 'unix socket';
-    const certificate = socket instanceof TLSSocket ? peerCertificateOf(socket) : null;
+    const remoteAddress = remoteIp(socket) ?? 'unix socket';
+    const certificate = socket instanceof TLSSocket ? readPeerCertificate(socket) : null;
     if (socket instanceof TLSSocket && tls?.requiresClientCertificate && !certificate) {
       socket.destroy(); // it has closed since the handshake
       return;
@@ -142,8 +132,7 @@ async function openPeerPort(
     acceptCaller(socket, secret).then(
       (stream) => {
         if (stream.destroyed) return;
-        const connection = server.accept(stream, null, certificate);
-        connections.handOver(socket, connection);
+        connections.handOver(socket, server.accept(stream, null, certificate));
       },
       (thrown: unknown) => {
         // Health checks close the connection without a message. They are not logged.
@@ -153,10 +142,13 @@ async function openPeerPort(
       },
     );
   };
-  const chooseProtocol = (offered: readonly string[]): string | null =>
-    offered.includes('h2') ? 'h2' : null;
   const acceptor = tls
-    ? new TlsAcceptor({ ...tls, chooseProtocol, onSecure: onConnection, logger })
+    ? new TlsAcceptor({
+        ...tls,
+        chooseProtocol: (offered) => (offered.includes('h2') ? 'h2' : null),
+        onSecure: onConnection,
+        logger,
+      })
     : null;
   const listeners = await openListeners(options.listenUrls, onConnection, acceptor, connections);
   return {
@@ -170,12 +162,17 @@ async function openPeerPort(
   };
 }
 
+const refuseStream: StreamHandler = (call) => {
+  call.end({ code: Status.UNAVAILABLE, message: 'the peer is not a member yet' });
+  return { onMessage() {}, onEnd() {}, onCancel() {} };
+};
+
 /**
  * The method for members. The caller introduces itself with its first message, and is checked once.
  */
 function streamHandler(
   transport: GrpcTransport,
-  { tls }: PeerServerOptions,
+  { tls }: PeerPortOptions,
   onRejected: OnRejected,
 ): StreamHandler {
   return (call, context) => {
@@ -184,10 +181,10 @@ function streamHandler(
       const { fromId } = introduction;
       const answer = await transport.options.handshake.answer(introduction, {
         checkCertificate: (peerURLs) => {
-          const reason = peerCertificate && tls?.checkMember(peerCertificate, hostsOf(peerURLs));
+          const reason = peerCertificate && tls?.checkMember(peerCertificate, toHosts(peerURLs));
           return reason ? `${reason}; ${CERTIFICATE_REMEDY}` : null;
         },
-        isRunning: (incarnationId) => transport.isRunning(fromId, incarnationId),
+        isRunning: (incarnationId) => transport.getOrAddPeer(fromId).isRunning(incarnationId),
       });
       if (stream.isOver) return;
       if (answer.introduction) stream.introduce(answer.introduction);
@@ -196,7 +193,7 @@ function streamHandler(
         return stream.close(answer.refusal);
       }
       context.budget.onAuthenticated('');
-      transport.peerOf(fromId).accept(stream, introduction);
+      transport.getOrAddPeer(fromId).accept(stream, introduction);
     };
     const stream = new PeerStream(call, (introduction) => void onIntroduction(introduction));
     return {
@@ -207,36 +204,58 @@ function streamHandler(
   };
 }
 
-/** The methods for nodes that are about to join. They reject client-only certificates. */
-function describeService(
-  { describeCluster, join, tls }: PeerPortOptions,
-  onRejected: OnRejected,
-): ReadonlyMap<string, UnaryHandler> {
+/** The methods for processes that are about to join. They reject client-only certificates. */
+function describeService({ describeCluster, join, tls }: PeerPortOptions, onRejected: OnRejected) {
+  /** Why the caller cannot be a member, or the member with these URLs. Null if it can. */
   const check = (call: CallContext, peerURLs?: readonly string[]): CallStatus | null => {
-    const hosts = peerURLs ? hostsOf(peerURLs) : null;
+    const hosts = peerURLs ? toHosts(peerURLs) : null;
     const reason = call.peerCertificate && tls?.checkMember(call.peerCertificate, hosts);
     if (!reason) return null;
     const message = `the caller cannot be a member: ${reason}; ${CERTIFICATE_REMEDY}`;
     onRejected(call.peerAddress, message);
     return { code: Status.PERMISSION_DENIED, message };
   };
-  const checked =
-    (handler: UnaryHandler): UnaryHandler =>
-    (request, call, reply) => {
+  const methods = new Map<string, UnaryHandler>();
+  const add = (path: string, handler: UnaryHandler) =>
+    methods.set(path, (request, call, reply) => {
       const refusal = check(call);
       if (refusal) reply(refusal);
       else handler(request, call, reply);
-    };
-  const { path, response } = RaftService.DescribeCluster;
-  const describe: UnaryHandler = (_request, _call, reply) => {
-    const description = describeCluster?.() ?? null;
-    if (description) reply(null, response.encode(description));
+    });
+
+  add(RaftService.DescribeCluster.path, (_request, _call, reply) => {
+    const cluster = describeCluster?.();
+    if (cluster) reply(null, ClusterDescription.encode(cluster));
     else reply({ code: Status.UNAVAILABLE, message: NO_CLUSTER_YET });
-  };
-  const methods = [[path, describe] as const, ...(join ? joinMethods(join, check) : [])];
-  return new Map(methods.map(([name, handler]) => [name, checked(handler)]));
+  });
+  if (!join) return methods;
+  add(JoinService.DescribeReplica.path, (_request, _call, reply) =>
+    reply(null, Replica.encode(join.describe())),
+  );
+  add(JoinService.Admit.path, (request, call, reply) => {
+    const args = AdmitArgs.decode(request);
+    const refusal = check(call, args.peerURLs);
+    if (refusal) return reply(refusal);
+    admit(join, args).then(
+      (cluster) => reply(null, ClusterDescription.encode(cluster)),
+      (thrown: unknown) => reply({ code: Status.UNAVAILABLE, message: asError(thrown).message }),
+    );
+  });
+  return methods;
 }
 
-function hostsOf(peerURLs: readonly string[]): string[] {
-  return peerURLs.filter((url) => PEER_URL.test(url)).map(hostOf);
+/** Refuses a replica whose URLs the members could not use. */
+async function admit(join: JoinHandler, args: AdmitArgs): Promise<ClusterDescription> {
+  const { peerURLs } = args;
+  if (peerURLs.length === 0 || !peerURLs.every(parseEndpoint)) {
+    throw new Error('its peer URLs are not valid');
+  }
+  if (join.describe().peerURLs.some(isSecureUrl) && !peerURLs.every(isSecureUrl)) {
+    throw new Error('it advertises a URL without TLS, and the cluster uses TLS; use https://');
+  }
+  return join.admit(args);
+}
+
+function toHosts(peerURLs: readonly string[]): string[] {
+  return peerURLs.flatMap((url) => parseEndpoint(url)?.host ?? []);
 }

@@ -4,7 +4,14 @@ import { type Introduction, PeerMessage } from '../rpc/generated/raftkv.raft.js'
 import type { CallStatus } from '../rpc/handlers.js';
 import { Status } from '../rpc/status.js';
 import { MalformedMessageError } from '../rpc/wire.js';
-import { decodeMessage, encodeArgs, receivedReply, type RpcName, type Rpcs } from './messages.js';
+import {
+  type Args,
+  decodeMessage,
+  encodeArgs,
+  receivedReply,
+  type Reply,
+  type RpcName,
+} from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 
 /**
@@ -38,15 +45,13 @@ interface StreamPeer {
   answer(request: PeerMessage['request']): Promise<PeerMessage['response']>;
   /** The peer has sent a malformed request or response, and the stream is closed. */
   onMalformed(reason: string): void;
-  /** A request got no reply. */
-  onFailure(): void;
   /** The stream has ended. Called once. */
   onEnd(stream: PeerStream, reason: string): void;
 }
 
 const SILENT: CallStatus = {
   code: Status.DEADLINE_EXCEEDED,
-  message: 'the other end does not introduce itself',
+  message: 'the other end did not introduce itself in time',
 };
 
 interface OpenRequest {
@@ -64,6 +69,8 @@ interface OpenRequest {
  */
 export class PeerStream {
   isOver = false;
+  /** The incarnation ID of the process at the other end, once it has introduced itself. */
+  incarnationId: bigint | undefined;
   /** Null until both ends have introduced themselves. */
   #peer: StreamPeer | null = null;
   #isIntroduced = false;
@@ -96,15 +103,15 @@ export class PeerStream {
    * Resolves to the reply. Resolves to null if the peer reports a failure, if the connection
    * closes, or if too many requests are in flight.
    */
-  call<N extends RpcName>(name: N, args: Rpcs[N]['args']): Promise<Rpcs[N]['reply'] | null> {
+  call<N extends RpcName>(name: N, args: Args<N>): Promise<Reply<N> | null> {
     const number = ++this.#lastNumber;
     const bytes = encodeArgs(name, args, number);
     if (this.isOver || !this.#sent.add(bytes.length)) {
-      this.#peer?.onFailure();
+      if (this.#peer) this.#peer.meter.sentFailures++;
       return Promise.resolve(null);
     }
     return new Promise((resolve) => {
-      const settle = (reply: object | null): void => resolve(reply as Rpcs[N]['reply'] | null);
+      const settle = (reply: object | null): void => resolve(reply as Reply<N> | null);
       this.#open.set(number, {
         name,
         term: 'term' in args ? args.term : 0,
@@ -122,16 +129,13 @@ export class PeerStream {
       const { number, introduction, request, response } = decodeMessage(bytes);
       const peer = this.#peer;
       if (peer) peer.meter.receivedBytes += bytes.length;
-      if (this.#isIntroduced === (introduction !== undefined)) {
-        throw new MalformedMessageError(
-          'the first message, and no other, must be the introduction',
-        );
-      }
       if (introduction) {
+        if (this.#isIntroduced) throw new MalformedMessageError('received a second introduction');
         this.#isIntroduced = true;
+        this.incarnationId = introduction.incarnation?.id;
         this.onIntroduction(introduction);
       } else if (!peer) {
-        throw new MalformedMessageError('a request before the introduction of the other end');
+        throw new MalformedMessageError('received a message before the introductions');
       } else if (response) {
         this.#onResponse(peer, number, response);
       } else {
@@ -173,11 +177,11 @@ export class PeerStream {
   #onResponse(peer: StreamPeer, number: number, response: PeerMessage['response']): void {
     const request = this.#open.get(number);
     if (!request) {
-      throw new MalformedMessageError(`a response to ${number}, which is no open request`);
+      throw new MalformedMessageError(`received a response to the unknown request ${number}`);
     }
     const reply = response?.case === 'failure' ? null : receivedReply(request.name, response);
     if (reply && 'term' in reply) checkTerm(reply.term, request.term);
-    if (response?.case === 'failure') peer.onFailure();
+    if (reply === null) peer.meter.sentFailures++;
     this.#open.delete(number);
     this.#sent.remove(request.sizeBytes);
     request.settle(reply);
@@ -193,7 +197,7 @@ export class PeerStream {
     if (!this.#received.add(sizeBytes)) {
       this.close({
         code: Status.RESOURCE_EXHAUSTED,
-        message: 'too many requests have no response',
+        message: 'too many requests are in flight',
       });
       return;
     }

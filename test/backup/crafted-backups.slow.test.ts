@@ -9,7 +9,7 @@ import { after, before, test } from 'node:test';
 import { gunzipSync } from 'node:zlib';
 import { bboltChunks, BboltFile } from '../../src/backup/format/bbolt.js';
 import { withHash } from '../../src/backup/format/hash.js';
-import { revisionKey } from '../../src/backup/format/reader.js';
+import { revisionKey } from '../../src/backup/format/changes.js';
 import { inspectBackup, restoreBackup } from '../../src/backup/restore/manual.js';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { startNode } from '../../src/embed/embedded-node.js';

@@ -8,7 +8,7 @@ import { backupChunks } from '../../src/backup/format/writer.js';
 import { RestoreSource } from '../../src/backup/restore/source.js';
 import { loadState } from '../../src/kv/load.js';
 import { silentLogger } from '../../src/lib/logger.js';
-import { decide } from '../../src/lifecycle/decide.js';
+import { decideStatic } from '../../src/lifecycle/static-rules.js';
 import { NO_ANSWER } from '../../src/lifecycle/survey.js';
 import { kvDatabase } from '../../src/storage/disk.js';
 import { KvStoreOnDisk } from '../../src/storage/kv-store.js';
@@ -64,8 +64,8 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
     const decisions = answers.map((own) => {
       const others = answers.filter((answer) => answer !== own);
       const bootstrap = { members: MEMBERS, memberId: own.id, clusterId: 7n };
-      return decide(
-        { name: 'joining', own, recent: [], hasSeenOffer: true, seenCluster: null },
+      return decideStatic(
+        { own, recent: [], hasSeenOffer: true, seenCluster: null },
         { answers: others, discovered: others, withOwnId: [], gaps: [] },
         { kind: 'static', state: 'new', bootstrap },
       );

@@ -146,7 +146,7 @@ test('rejects damaged and incomplete backups of etcd, and other files', async ()
   flipped[9_000]! ^= 1;
   await assert.rejects(
     inspectBackup(fileWith(flipped)),
-    /its SHA-256 is wrong; take it again, or use another$/,
+    /its SHA-256 is wrong; take the backup again, or use another$/,
   );
   await assert.rejects(inspectBackup(fileWith(backup.subarray(0, -600))), SnapshotStreamError);
   await assert.rejects(
@@ -156,11 +156,11 @@ test('rejects damaged and incomplete backups of etcd, and other files', async ()
   const other = Buffer.from(backup.toString('latin1').replaceAll('key', 'kez'), 'latin1');
   await assert.rejects(
     inspectBackup(fileWith(other), { skipHashCheck: true }),
-    /a bbolt database, but not of etcd/,
+    /a bbolt database, but not an etcd backup/,
   );
   await assert.rejects(
     inspectBackup(fileWith(Buffer.alloc(1024 + HASH_BYTES, 'x'))),
-    /this is no backup/,
+    /this is not a backup/,
   );
   await assert.rejects(inspectBackup(fileWith(gzipSync(backup))), /unpack it with gunzip/);
 });

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Listing, NOTHING, offerOf } from '../../src/backup/restore/listing.js';
+import { type Listing, NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
 import { chooseBeginning } from '../../src/backup/restore/offers.js';
 import type { RestoreOffer } from '../../src/rpc/generated/raftkv.join.js';
 
@@ -15,7 +15,7 @@ function folder(...backups: string[]): Listing {
 }
 
 const file = (backup: string) => ({ ...folder(backup), isNamed: true });
-const offer = (...backups: string[]) => offerOf(folder(...backups));
+const offer = (...backups: string[]) => buildOffer(folder(...backups));
 const short = (location: string) => location.replace(/.*-c7-(.*)\.db/, '$1');
 
 /** The place of the member that restores, its backup and those passed over; `empty` or `wait`. */
@@ -29,14 +29,14 @@ function choice(...offers: (RestoreOffer | undefined)[]): string {
 
 test('a cluster begins empty only if no member has a backup or a problem', () => {
   assert.equal(choice(offer(), undefined), 'empty');
-  assert.equal(choice(offer(), offerOf(MISSING)), 'wait');
-  assert.equal(choice(undefined, offerOf(UNREACHABLE)), 'wait');
-  assert.equal(choice(offerOf(folder('h1-r1'), folder())), '0 h1-r1');
+  assert.equal(choice(offer(), buildOffer(MISSING)), 'wait');
+  assert.equal(choice(undefined, buildOffer(UNREACHABLE)), 'wait');
+  assert.equal(choice(buildOffer(folder('h1-r1'), folder())), '0 h1-r1');
 });
 
 test('a store that does not answer delays the restore, a missing folder does not', () => {
-  assert.equal(choice(offerOf(UNREACHABLE), offer('h1-r1')), 'wait');
-  assert.equal(choice(offerOf(MISSING), undefined, offer('h1-r1')), '2 h1-r1');
+  assert.equal(choice(buildOffer(UNREACHABLE), offer('h1-r1')), 'wait');
+  assert.equal(choice(buildOffer(MISSING), undefined, offer('h1-r1')), '2 h1-r1');
 });
 
 test('the last descendant counts, with its highest revision and index, not a time', () => {
@@ -57,18 +57,18 @@ test('the members wait among unrelated timelines, forks, and other files', () =>
 });
 
 test('a named file comes before the backups of a folder', () => {
-  const named = offerOf(folder('h2-r7'), file('h1-r1'));
-  assert.equal(choice(offer('h1-r9'), offerOf(UNREACHABLE), named), '2 h1-r1 h1-r9 h2-r7');
+  const named = buildOffer(folder('h2-r7'), file('h1-r1'));
+  assert.equal(choice(offer('h1-r9'), buildOffer(UNREACHABLE), named), '2 h1-r1 h1-r9 h2-r7');
   const superseded = { ...folder('other.db', 'h1-r1'), superseded: ['other.db'] };
-  assert.equal(choice(offer(), offerOf(superseded)), '1 h1-r1 other.db');
-  assert.equal(choice(named, offerOf(NOTHING, file('other.db'))), 'wait');
+  assert.equal(choice(offer(), buildOffer(superseded)), '1 h1-r1 other.db');
+  assert.equal(choice(named, buildOffer(NOTHING, file('other.db'))), 'wait');
 });
 
 test('no other backup takes the place of a named one that is missing or damaged', () => {
   const { locations } = file('h1-r1');
-  assert.equal(choice(offer('h1-r9'), offerOf(folder('h1-r9'), MISSING)), 'wait');
+  assert.equal(choice(offer('h1-r9'), buildOffer(folder('h1-r9'), MISSING)), 'wait');
   assert.equal(
-    choice(offer('h1-r9'), offerOf(NOTHING, { ...file('h1-r1'), damaged: locations })),
+    choice(offer('h1-r9'), buildOffer(NOTHING, { ...file('h1-r1'), damaged: locations })),
     'wait',
   );
 });

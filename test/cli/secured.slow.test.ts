@@ -102,7 +102,7 @@ test('a cluster with TLS and users from the printed settings', options, async ()
   assert.match(await succeeds([...as('root', 'doctor'), second.file]), /cluster healthy/);
   const anonymous = ['get', 'a', `--endpoints=${endpoint}`, `--cacert=${join(dir, 'ca.crt')}`];
   assert.notEqual((await command(anonymous)).code, 0);
-  await running[0]?.said(/no certificate was shown/);
+  await running[0]?.said(/it presented no certificate/);
 
   const environment = { RAFTKV_TLS_DIR: join(dir, 'n1'), RAFTKV_LISTEN_CLIENT_URLS: endpoint };
   assert.equal((await run(process.execPath, [healthcheck], { environment })).code, 0);

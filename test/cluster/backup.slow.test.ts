@@ -227,7 +227,7 @@ test(
     writeFileSync(damaged, bytes);
     const rejected = await raftkv(restoring(damaged, first(target)));
     assert.equal(rejected.code, 1);
-    assert.match(rejected.stderr, /damaged\.db: .*; take it again, or use another\n$/);
+    assert.match(rejected.stderr, /damaged\.db: .*; take the backup again, or use another\n$/);
     assert.ok(!existsSync(dataDir));
 
     assert.equal((await raftkv(restoring(backup, first(target)))).code, 0);

@@ -224,7 +224,7 @@ scenario(
     await write(witness, 'kept', 30);
     await rollBack([a, b]);
     for (const replica of [a, b]) replicas.start(replica);
-    for (const replica of [a, b]) await replica.logs(/its data were refused, and stay/);
+    for (const replica of [a, b]) await replica.logs(/are superseded, and are kept/);
     assert.equal([a, b].some(hasSetAside), false);
 
     assert.equal((await commandAt(witness, 'repair --yes')).code, 0);
@@ -241,7 +241,7 @@ scenario('clones with their own --join never join the original', FLAGS, async (p
   await stopped.terminate();
 
   for (const clone of clones) staging.start(clone);
-  for (const clone of clones.slice(0, 2)) await clone.logs(/its data were refused, and stay/);
+  for (const clone of clones.slice(0, 2)) await clone.logs(/are superseded, and are kept/);
   // Nothing shows that the third is a copy, because its original does not run.
   await clones[2].logs(/no majority of the voters answers/);
   for (const clone of clones) assert.notEqual((await clone.probe('/readyz')).status, 200);

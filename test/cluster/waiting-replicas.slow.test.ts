@@ -88,9 +88,9 @@ scenario(
     start(withoutTls, 'localhost', 'http');
 
     await joiner.ready();
-    await impostor.logs(/has not added this replica: .*DNS:localhost, expected 127\.0\.0\.1/);
-    await withoutTls.logs(/has not added this replica|joining a cluster/);
-    assert.match(withoutTls.log, /has not added this replica: .*without TLS/);
+    await impostor.logs(/did not add this replica: .*DNS:localhost, expected 127\.0\.0\.1/);
+    await withoutTls.logs(/did not add this replica|joining a cluster/);
+    assert.match(withoutTls.log, /did not add this replica: .*without TLS/);
     const { members } = await callOnce(bootstrapper.clientPort, methods.memberList, {});
     assert.equal((members as unknown[]).length, 2);
   },

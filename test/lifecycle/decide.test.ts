@@ -1,16 +1,17 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
+import { NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
-import { decide } from '../../src/lifecycle/decide.js';
 import type { JoiningState, Policy } from '../../src/lifecycle/decision.js';
-import { type Answer, NO_ANSWER } from '../../src/lifecycle/survey.js';
+import { decideSelfManaged } from '../../src/lifecycle/joining-rules.js';
+import { decideStatic } from '../../src/lifecycle/static-rules.js';
+import { type SurveyAnswer, NO_ANSWER } from '../../src/lifecycle/survey.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 
 /** The URL of a process is a letter, and its id the place of that in the alphabet. */
 const idOf = (url: string): bigint => BigInt(url.charCodeAt(0) - 96);
 const recordOf = (url: string) => ({ id: idOf(url), name: '', peerURLs: [url] });
-const empty = (url: string): Answer => ({ ...NO_ANSWER, ...recordOf(url), url });
+const empty = (url: string): SurveyAnswer => ({ ...NO_ANSWER, ...recordOf(url), url });
 
 const LISTED = [...'abc'].map(recordOf);
 const STATIC = {
@@ -24,19 +25,21 @@ const SELF_MANAGED = {
   allowsBootstrap: true,
   leavesOnStop: false,
 } as const;
-const OFFER = offerOf({ ...NOTHING, locations: ['backup.db'] });
+const OFFER = buildOffer({ ...NOTHING, locations: ['backup.db'] });
 
-function member(url: string, fields: Partial<ClusterDescription> | object = {}): Answer {
+function member(url: string, fields: Partial<ClusterDescription> | object = {}): SurveyAnswer {
   const cluster = { clusterId: 7n, commandVersion: FIRST_COMMAND_VERSION, members: LISTED };
   const encoded = ClusterDescription.encode({ ...cluster, isLeaderless: true, ...fields });
   return { ...empty(url), cluster: ClusterDescription.decode(encoded) };
 }
 
 /** What `a` decides. */
-function decideBeside(policy: Policy, answers: Answer[], more: Partial<JoiningState> = {}) {
+function decideBeside(policy: Policy, answers: SurveyAnswer[], more: Partial<JoiningState> = {}) {
   const state = { own: empty('a'), recent: [], hasSeenOffer: false, seenCluster: null, ...more };
   const found = { answers, discovered: answers, withOwnId: [], gaps: [] };
-  return decide({ ...state, name: 'joining' }, found, policy);
+  return policy.kind === 'static'
+    ? decideStatic(state, found, policy)
+    : decideSelfManaged(state, found, policy);
 }
 
 function reasonOf(...args: Parameters<typeof decideBeside>): string {
@@ -55,7 +58,7 @@ test('one member of 0.2.0 without the data of the cluster does not make it outda
 });
 
 test('a replica does not join a cluster that has a member of 0.2.0', () => {
-  const leaderWith = (name: string): Answer => {
+  const leaderWith = (name: string): SurveyAnswer => {
     const members = [
       { ...recordOf('b'), name },
       { ...recordOf('c'), name: 'c' },
@@ -72,7 +75,10 @@ test('a static member waits for silent members only if one of them has had a bac
   assert.match(reasonOf(STATIC, [empty('b')], { hasSeenOffer: true }), /^no answer from c;/);
   const own = { ...empty('a'), restore: OFFER };
   assert.equal(decideBeside(STATIC, [empty('b'), empty('c')], { own }).kind, 'restore');
-  assert.match(reasonOf(STATIC, [empty('b'), member('c')], { own }), /^c began without backup/);
+  assert.match(
+    reasonOf(STATIC, [empty('b'), member('c')], { own }),
+    /^c started without restoring backup/,
+  );
 });
 
 test('an added member takes its new id, also if a member that lags lists its former one', () => {
@@ -98,9 +104,9 @@ test('an address is a load balancer when the replica at it has changed twice', (
 
 test('the first voters are the bootstrapper and replicas of other zones, in an odd number', () => {
   const proposal = [...'abcdef'];
-  const [own, ...others] = proposal.map((url, place): Answer => {
+  const [own, ...others] = proposal.map((url, place): SurveyAnswer => {
     return { ...empty(url), zone: 'xxyyzz'.charAt(place), proposal, bootstrapperId: 1n };
-  }) as [Answer, ...Answer[]];
+  }) as [SurveyAnswer, ...SurveyAnswer[]];
   const votersOf = (voters: number) => {
     const decision = decideBeside({ ...SELF_MANAGED, voters }, others, { own });
     assert.ok(decision.kind === 'bootstrap');
@@ -111,9 +117,9 @@ test('the first voters are the bootstrapper and replicas of other zones, in an o
 
 test('a bootstrapper with another --voters creates the cluster that the others want', () => {
   const proposal = [...'abcde'];
-  const [own, ...others] = proposal.map((url): Answer => {
+  const [own, ...others] = proposal.map((url): SurveyAnswer => {
     return { ...empty(url), voters: 3, proposal, bootstrapperId: 1n };
-  }) as [Answer, ...Answer[]];
+  }) as [SurveyAnswer, ...SurveyAnswer[]];
   for (const voters of [1, 5, 7]) {
     const decision = decideBeside({ ...SELF_MANAGED, voters }, others, { own });
     assert.equal(decision.kind === 'bootstrap' && decision.members.length, 3);

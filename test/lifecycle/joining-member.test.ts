@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseBackupName } from '../../src/backup/names.js';
-import { NOTHING, offerOf } from '../../src/backup/restore/listing.js';
+import { NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { NewIdentity } from '../../src/lifecycle/decision.js';
@@ -39,10 +39,16 @@ class Replicas {
       const joining = new JoiningMember({
         peerURLs: [url],
         policy: () => ({ kind: 'selfManaged', voters: 3, allowsBootstrap, leavesOnStop: false }),
-        zone: '',
+        settings: {
+          name: url,
+          zone: '',
+          lostCluster: this.lostClusters,
+          forceNewCluster: false,
+          initialCorruptCheck: false,
+          hasWalDir: false,
+        },
         formerPeerUrls: [],
-        hasNewAddress: async () => false,
-        lostCluster: this.lostClusters,
+        signal: new AbortController().signal,
         clock: this.clock,
         firstRevision: () => 1_700_000_000_000_000,
         random: this.#random,
@@ -52,11 +58,15 @@ class Replicas {
           writeFile: async (_name, content) => void this.files.set(url, content),
         },
         onWait: async (reason) => void this.#reasons.set(url, reason),
-        discovery: {
-          discover: async () => [...(this.views.get(url) as string)],
-          describe: async (other) => this.#describe(other),
+        network: {
+          discovery: () => ({
+            discover: async () => [...(this.views.get(url) as string)],
+            describe: async (other) => this.#describe(other),
+          }),
+          describePeer: () => assert.fail('only members call their peers'),
+          admit: () => Promise.reject(new Error('admission is refused')),
+          hasNewAddress: async () => false,
         },
-        admit: () => Promise.reject(new Error('admission is refused')),
         restorer: this.restorers.get(url) ?? null,
       });
       this.joiningMembers.set(url, joining);
@@ -185,7 +195,7 @@ test('a replica joins neither of two clusters, also if only their timelines diff
   replicas.start('z', 'ad');
   await replicas.clock.run(100);
   assert.match(replicas.reasonOf('x'), /admission is refused/);
-  for (const url of 'yz') assert.match(replicas.reasonOf(url), /belongs to another cluster/);
+  for (const url of 'yz') assert.match(replicas.reasonOf(url), /belong to different clusters/);
 });
 
 test('replicas that have seen a cluster bootstrap none until one is told that it is lost', async () => {
@@ -234,7 +244,7 @@ test('the replica with the newest intact backup bootstraps the cluster, and no o
   const replicas = new Replicas();
   const attempts: string[] = [];
   const offerAt = (revision: number) =>
-    offerOf({ ...NOTHING, locations: [`n1-20260102T120000Z-c7-r${revision}.db`] });
+    buildOffer({ ...NOTHING, locations: [`n1-20260102T120000Z-c7-r${revision}.db`] });
   for (const [url, newest] of Object.entries({ b: 5, c: 6 })) {
     const restorer = {
       offer: offerAt(newest),

@@ -1,12 +1,13 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { ConfigError } from '../../src/config/errors.js';
-import { decide } from '../../src/lifecycle/decide.js';
 import type { MemberState, Policy, Stay } from '../../src/lifecycle/decision.js';
+import { decideForMember, decideForUnusableData } from '../../src/lifecycle/member-rules.js';
 import { type MemberAnswer, NO_ANSWER, survey } from '../../src/lifecycle/survey.js';
 import type { Timeline } from '../../src/member/identity/cluster-identity.js';
 import type { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import type { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
+import type { MemberMarker } from '../../src/storage/member-store.js';
 import { NO_CLUSTER } from '../transport/messages.js';
 
 /* Member 1 of cluster 7 runs at the address a. Its peers 2 and 3 are listed at b and c. */
@@ -52,7 +53,6 @@ async function decideBeside(
     [...'abc'],
   );
   const state: MemberState = {
-    name: 'member',
     own: OWN,
     dataPath: 'data',
     authVersion: 0,
@@ -62,7 +62,7 @@ async function decideBeside(
     unconfirmedPeers: [],
     ...differences,
   };
-  const decision = decide(state, found, policy);
+  const decision = decideForMember(state, found, policy);
   return decision.kind === 'leave' ? decision.reason.code : decision;
 }
 
@@ -166,4 +166,23 @@ test('a static member stops if its peers belong to another cluster, unless it ha
   assert.equal(await outcome(others, {}, policy), 'stays');
   assert.equal(await outcome(others.slice(1), late, policy), 'stays');
   assert.equal(await outcome(others, { ...late, hasHadLeader: true }, policy), 'stays');
+});
+
+test('the damaged data of a repaired member are kept while only an earlier cluster has a leader', () => {
+  const beside = (other: Replica, forced: NonNullable<MemberMarker['forced']>, clusterId = 8n) => {
+    const marker = { memberId: 1n, clusterId, created: true, forced };
+    const state = { marker, memberName: 'a', error: new Error('damaged') };
+    const answers = [{ ...other, url: 'b' }];
+    const found = { answers, discovered: answers, withOwnId: [], gaps: [] };
+    return decideForUnusableData(state, found, JOIN).kind;
+  };
+  const over = { formerClusterId: 7n, stage: 'over' } as const;
+  assert.equal(beside(leader(2n, 'b'), over), 'wait');
+  assert.equal(beside(leader(2n, 'b', { clusterId: 6n }), over), 'wait', 'after two repairs');
+  assert.equal(beside(leader(2n, 'b', { clusterId: 8n }), over), 'setAside');
+  const timeline = { ...TIMELINE, id: 9n, ancestors: [8n, TIMELINE.id] };
+  assert.equal(beside(leader(2n, 'b', { clusterId: 9n, timeline }), over), 'setAside');
+  // These members have not created a cluster.
+  assert.equal(beside(leader(2n, 'b'), { ...over, stage: 'begun' }), 'setAside');
+  assert.equal(beside(leader(2n, 'b'), { ...over, stage: 'done' }, 7n), 'setAside');
 });

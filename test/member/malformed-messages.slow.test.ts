@@ -139,7 +139,7 @@ const TO_LEADER: Record<string, [Send, RegExp]> = {
   ],
   'a request in the name of another member': [
     (peer, term) => peer.ask('readIndex', { term, originId: HONEST }),
-    /sends a request of 2/,
+    /sent a request on behalf of 2/,
   ],
   'an impossible term': [
     (peer, term) => peer.ask('appendEntries', append(HOSTILE, term + MAX_TERM_LEAP + 1)),

@@ -281,7 +281,7 @@ test('rejects a removed member, and a data directory without a member', async ()
     { change: { kind: 'remove', id: 1n }, configuration: { voters: [2n, 3n], learners: [] } },
   );
   const disk = new RecordingDisk(await temporaryDirectory());
-  await assert.rejects(repair(disk, 'flag'), /no member has its data in/);
+  await assert.rejects(repair(disk, 'flag'), /contains no data; use the data directory/);
   await rm(disk.path, { recursive: true });
 });
 

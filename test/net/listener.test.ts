@@ -7,7 +7,7 @@ import { networkInterfaces, tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { assertCanListen, listen } from '../../src/net/listener.js';
-import { addressOf } from '../../src/net/peer-address.js';
+import { formatRemoteAddress } from '../../src/net/peer-address.js';
 import { needs } from '../systems.js';
 import { until } from '../until.js';
 
@@ -23,7 +23,7 @@ const canConnect = (host: string, port: number): Promise<boolean> =>
 
 test('localhost means the IPv4 address if it has both kinds', async () => {
   const listener = await listen('http://localhost:0', () => undefined);
-  assert.ok(await canConnect('127.0.0.1', Number(new URL(listener.url).port)));
+  assert.ok(await canConnect('127.0.0.1', listener.port));
   listener.stop();
   await listener.destroy();
 });
@@ -34,15 +34,16 @@ const hasIpv6 = Object.values(networkInterfaces()).some((addresses) =>
 
 test('0.0.0.0 means both families, and clients keep their addresses', async (t) => {
   const clients: string[] = [];
-  const listener = await listen('http://0.0.0.0:0', (socket) => clients.push(addressOf(socket)));
+  const listener = await listen('http://0.0.0.0:0', (socket) =>
+    clients.push(formatRemoteAddress(socket)),
+  );
   t.after(() => {
     listener.stop();
     return listener.destroy();
   });
-  assert.match(listener.url, /^http:\/\/0\.0\.0\.0:\d+$/);
   if (!hasIpv6) t.diagnostic('this machine has no IPv6, so only IPv4 is tested');
   for (const host of hasIpv6 ? ['127.0.0.1', '[::1]'] : ['127.0.0.1']) {
-    const socket = connect(Number(new URL(listener.url).port), host.replace(/[[\]]/g, ''));
+    const socket = connect(listener.port, host.replace(/[[\]]/g, ''));
     t.after(() => socket.destroy());
     await once(socket, 'connect');
     await until('the listener has the connection', () => clients.length > 0);
@@ -87,7 +88,6 @@ test(
     const path = join(folder, 'a.sock');
     const url = `unix://${path}`;
     const listener = await listen(url, (socket) => socket.end('hello'));
-    assert.equal(listener.url, url);
     const said = (await connect({ path }).toArray()) as Buffer[];
     assert.equal(Buffer.concat(said).toString(), 'hello');
     await assert.rejects(
@@ -105,7 +105,7 @@ test(
     writeFileSync(path, 'a file');
     await assert.rejects(
       listen(url, () => undefined),
-      /something else is there/,
+      /not a socket/,
     );
     rmSync(folder, { recursive: true });
   },

@@ -4,7 +4,7 @@ import { formatId } from '../../src/lib/ids.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { Replica } from '../../src/rpc/generated/raftkv.join.js';
 import { requestAdmission } from '../../src/transport/join.js';
-import { startJoiningMemberServer } from '../../src/transport/server.js';
+import { openPeerPort } from '../../src/transport/server.js';
 import { freePort } from '../cluster/ports.js';
 import { serve } from '../compatibility/fixtures.js';
 import { temporaryDirectory } from '../storage/fixtures.js';
@@ -18,7 +18,7 @@ async function urlOfReplica(t: TestContext, id: bigint): Promise<string> {
     describe: () => Replica.decode(Replica.encode({ id, peerURLs: [url] })),
     admit: () => Promise.reject(new Error('it is no member')),
   };
-  const server = await startJoiningMemberServer(
+  const server = await openPeerPort(
     { logger: silentLogger, secret: null },
     { listenUrls: [url], tls: null, maxConnections: 10, join },
   );
@@ -37,10 +37,10 @@ test('a member admits a replica only if that replica answers at each of its URLs
     '--unsafe-no-fsync',
   ]);
   const admit = (...peerURLs: string[]) =>
-    requestAdmission(url, { secret: null }, { id: 7n, peerURLs }, t.signal);
+    requestAdmission({ url, timeoutMs: 60_000, signal: t.signal }, { id: 7n, peerURLs });
   const [own, foreign] = [await urlOfReplica(t, 7n), await urlOfReplica(t, 8n)];
 
-  const refusal = new RegExp(`${formatId(8n)} answers at its URL ${foreign}`);
+  const refusal = new RegExp(`${formatId(8n)}, answers at ${foreign}`);
   await assert.rejects(admit(foreign), refusal);
   await assert.rejects(admit(own, foreign), refusal);
   await assert.rejects(admit(await freeUrl()), /it cannot be reached at/);

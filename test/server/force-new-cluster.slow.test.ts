@@ -91,3 +91,21 @@ test('a forgotten flag does not act after the replica has joined another cluster
   await stopAll();
   assert.equal((await start('a', ...join('b'), FLAG)).server.member.clusterId, clusterId);
 });
+
+test('a stop reports that it cancels an accepted repair, but not a completed one', async (t) => {
+  const { start } = await machines(t);
+  const cancellations = (lines: LogLine[]) =>
+    lines.filter(({ message }) => message.startsWith('cancelled the repair')).length;
+  const cancelled = await start('a');
+  const { clusterId } = cancelled.server.member;
+  cancelled.server.member.stopForRepair();
+  await cancelled.server.stop();
+  assert.equal(cancellations(cancelled.lines), 1);
+
+  const { server, lines } = await start('a');
+  assert.equal(server.member.clusterId, clusterId);
+  server.member.stopForRepair();
+  await until('the repair', async () => server.member.clusterId !== clusterId);
+  await server.stop();
+  assert.equal(cancellations(lines), 0);
+});

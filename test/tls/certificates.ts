@@ -1,3 +1,4 @@
+import { X509Certificate } from 'node:crypto';
 import { mkdtempSync, renameSync, rmSync, writeFileSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
@@ -65,7 +66,8 @@ export class Authority {
       ...rest,
     });
     const key = this.write(`${file}.key`, made.keyPem);
-    return { cert: this.write(`${file}.crt`, made.cert), key, serial: made.serial };
+    const serial = new X509Certificate(made.cert).serialNumber;
+    return { cert: this.write(`${file}.crt`, made.cert), key, serial };
   }
 
   /** Creates a revocation list with these serial numbers. */

@@ -13,7 +13,7 @@ import {
 } from '@grpc/grpc-js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
-import { encodeArgs, responseOf, type RpcName } from '../../src/transport/messages.js';
+import { encodeArgs, toResponse, type RpcName } from '../../src/transport/messages.js';
 import { FakeHandler, knowing, testHandshake, TestMember } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 
@@ -55,7 +55,7 @@ test('grpc-js calls the peer port', options, async (t) => {
   stream.write(encodeArgs('appendEntries', args, 1));
   assert.deepEqual(
     (await next()).response,
-    responseOf('appendEntries', sampleReplies.appendEntries),
+    toResponse('appendEntries', sampleReplies.appendEntries),
   );
   assert.deepEqual(member.handler.asked[0]?.args, args);
   const laterKind = Buffer.from([0xc2, 0x02, 3, 1, 2, 3]); // field 40
@@ -73,8 +73,8 @@ test('ends a stream that breaks the rules, and says why', options, async (t) => 
   const request = encodeArgs('readIndex', sampleArgs(ME).readIndex, 1);
   const introduction = introductionOf(ME, PEER);
   for (const [messages, expected] of [
-    [[request], /the first message, and no other, must be the introduction/],
-    [[introduction, request], /a request before the introduction of the other end/],
+    [[request], /a message before the introductions/],
+    [[introduction, request], /a message before the introductions/],
     [[Buffer.from([0xff, 0xff])], /unexpected EOF/],
   ] as const) {
     const { stream, member } = await callMember(t);
@@ -99,7 +99,7 @@ test('a member calls a peer port that grpc-js serves', options, async (t) => {
     if (introduction) return void stream.write(introductionOf(PEER, ME));
     const name = request?.case as RpcName;
     const reply = await (handler[name] as (args: unknown) => Promise<object>)(request?.value);
-    stream.write(PeerMessage.encode({ number, response: responseOf(name, reply as never) }));
+    stream.write(PeerMessage.encode({ number, response: toResponse(name, reply as never) }));
   };
   const onStream = (stream: ServerDuplexStream<Buffer, Buffer>): unknown =>
     stream

@@ -5,12 +5,13 @@ import { type HandshakeParts, MemberHandshake } from '../../src/lifecycle/handsh
 import type { PeerCallHandler, PeerHandler } from '../../src/raft/ports.js';
 import { PeerSecret, type Secrets } from '../../src/tls/peer-secret.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
+import type { PeerOptions } from '../../src/transport/peer.js';
 import {
   type PeerServer,
   type PeerServerOptions,
   startPeerServer,
 } from '../../src/transport/server.js';
-import { GrpcTransport, type GrpcTransportOptions } from '../../src/transport/transport.js';
+import { GrpcTransport } from '../../src/transport/transport.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { sampleReplies } from './messages.js';
 
@@ -90,7 +91,7 @@ export class FakeHandler implements PeerHandler, PeerCallHandler {
   }
 }
 
-interface TestMemberOptions extends Partial<GrpcTransportOptions> {
+interface TestMemberOptions extends Partial<PeerOptions> {
   readonly handler?: FakeHandler;
   readonly identity?: Partial<Identity>;
 }

@@ -11,8 +11,8 @@ import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import type { PeerSecret } from '../../src/tls/peer-secret.js';
 import { openTls, type PortTls } from '../../src/tls/port-tls.js';
 import { dial, type PeerSecurity } from '../../src/transport/dial.js';
-import { startJoiningMemberServer } from '../../src/transport/server.js';
-import { describeCluster } from '../../src/transport/transport.js';
+import { openPeerPort } from '../../src/transport/server.js';
+import { describeCluster } from '../../src/transport/join.js';
 import { needs } from '../systems.js';
 import { Authority } from '../tls/certificates.js';
 import { until } from '../until.js';
@@ -66,7 +66,7 @@ async function call(t: TestContext, url: string, security: PeerSecurity, peer = 
 test('members with the same secret accept each other, for all calls', async (t) => {
   const { url, reasons } = await listen(t, one);
   assert.deepEqual(await call(t, url, { secret: one }), { isAccepted: true, reason: undefined });
-  assert.equal((await describeCluster(url, { secret: one }, 5_000)).memberId, PEER);
+  assert.equal((await describeCluster({ url, secret: one, timeoutMs: 5_000 })).memberId, PEER);
   assert.deepEqual(reasons(), []);
 });
 
@@ -78,7 +78,7 @@ test('rejects a caller with another secret or none, and both ends log why', asyn
     reason: 'the peer uses another secret; give all members the same --peer-secret-file',
   });
   assert.equal((await call(t, url, {})).isAccepted, false);
-  await assert.rejects(describeCluster(url, {}, 5_000));
+  await assert.rejects(describeCluster({ url, timeoutMs: 5_000 }));
   assert.deepEqual(handler.asked, []);
   assert.deepEqual(reasons(), [
     'it uses another secret; give all members the same --peer-secret-file',
@@ -100,14 +100,11 @@ test('warns about a peer that may be absent only when it should run', async (t) 
 
 test('a member learns that the replica at the address of its peer is no member', async (t) => {
   const listenUrls = ['http://127.0.0.1:0'];
-  const server = await startJoiningMemberServer(
-    { logger: silentLogger, secret: one },
-    { listenUrls },
-  );
+  const server = await openPeerPort({ logger: silentLogger, secret: one }, { listenUrls });
   t.after(() => server.close());
   assert.deepEqual(await call(t, server.addresses[0] as string, { secret: one }), {
     isAccepted: false,
-    reason: 'the peer is no member yet',
+    reason: 'the peer is not a member yet',
   });
 });
 
@@ -202,7 +199,7 @@ test('rejects a caller that knows only the id of the key', async (t) => {
   }
   await until('it has logged both reasons', () => reasons().length === 2);
   assert.deepEqual(reasons(), [
-    'it names the secret, but does not have its key',
+    'it claims to have the secret, but does not have its key',
     'unsupported protocol',
   ]);
 });
@@ -250,7 +247,10 @@ test('rejects a listener that knows only the id of the key', async (t) => {
     await read(socket, GREETING.length);
     socket.write(ID_OF_ONE, () => new TLSSocket(socket, { isServer: true, ...STRANGER }));
   });
-  await assert.rejects(describeCluster(url, { secret: one }, 60_000), /does not have its key/);
+  await assert.rejects(
+    describeCluster({ url, secret: one, timeoutMs: 60_000 }),
+    /does not have its key/,
+  );
 });
 
 /** Passes connections on to the port of `target`, and keeps what the caller has sent. */
@@ -280,7 +280,7 @@ const closed = (socket: Socket) =>
 test('a recorded connection is useless', async (t) => {
   const { url, reasons } = await listen(t, one);
   const { sent, port } = await relay(t, url);
-  await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 60_000);
+  await describeCluster({ url: `http://127.0.0.1:${port}`, secret: one, timeoutMs: 60_000 });
   const socket = socketTo(t, url);
   socket.resume().write(Buffer.concat(sent));
   await closed(socket);
@@ -290,7 +290,7 @@ test('a recorded connection is useless', async (t) => {
 test('connections that break at any point of the handshake do no harm', async (t) => {
   const { url } = await listen(t, one);
   const { sent, port } = await relay(t, url);
-  await describeCluster(`http://127.0.0.1:${port}`, { secret: one }, 60_000);
+  await describeCluster({ url: `http://127.0.0.1:${port}`, secret: one, timeoutMs: 60_000 });
   const open = await listen(t, null);
   const inputs = [Buffer.concat(sent), PREFACE, OUTDATED_HELLO];
   for (let round = 0; round < 400; round++) {
@@ -310,7 +310,7 @@ test('connections that break at any point of the handshake do no harm', async (t
 test('a connection that is forwarded to another member is refused', async (t) => {
   const { url, handler, reasons } = await listen(t, one);
   assert.equal((await call(t, url, { secret: one }, 5n)).isAccepted, false);
-  assert.match(reasons().join(), /looks for 5$/);
+  assert.match(reasons().join(), /wants to reach member 5, but this is/);
   assert.deepEqual(handler.asked, []);
 });
 
@@ -371,7 +371,7 @@ test('with --peer-auto-tls, somebody who decrypts the outer TLS reads nothing', 
   await new Promise<void>((resolve) => server.listen(0, '127.0.0.1', resolve));
   t.after(() => server.close());
   const between = `https://127.0.0.1:${(server.address() as AddressInfo).port}`;
-  await describeCluster(between, { tls: tls.client, secret: one }, 60_000);
+  await describeCluster({ url: between, tls: tls.client, secret: one, timeoutMs: 60_000 });
   assert.ok(Buffer.concat(seen).includes(GREETING));
   assert.ok(!Buffer.concat(seen).includes('HTTP/2.0'));
 });

@@ -10,8 +10,7 @@ import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import { DEFAULT_RULES } from '../../src/tls/certificate-files.js';
 import { openTls, type TlsPlan } from '../../src/tls/port-tls.js';
 import { RevocationList } from '../../src/tls/revocation-list.js';
-import { askReplica, requestAdmission } from '../../src/transport/join.js';
-import { describeCluster } from '../../src/transport/transport.js';
+import { askReplica, describeCluster, requestAdmission } from '../../src/transport/join.js';
 import { recordingLogger } from '../lib/recording-logger.js';
 import { Authority, type Pair } from '../tls/certificates.js';
 import { until } from '../until.js';
@@ -126,13 +125,9 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'of another name',
     () => issue('named', { commonName: 'client' }),
-    /\(client\) is none of those allowed$/,
+    /\(client\) is not an allowed one$/,
   ],
-  [
-    'without a name',
-    () => issue('nameless', {}),
-    /without a common name\) is none of those allowed$/,
-  ],
+  ['without a name', () => issue('nameless', {}), /without a common name\) is not an allowed one$/],
   [
     'for another place',
     () => issue('away', { commonName: 'member', hosts: ['10.9.8.7'] }),
@@ -216,7 +211,7 @@ test('rejects callers without a certificate or without TLS', async (t) => {
   socket.end('GET /version HTTP/1.1\r\n\r\n').resume();
   await once(socket, 'close');
   assert.deepEqual(handler.asked, []);
-  assert.ok(reasons().includes('no certificate was shown'));
+  assert.ok(reasons().includes('it presented no certificate'));
   assert.ok(reasons().includes('the peer does not use TLS'));
 });
 
@@ -295,15 +290,15 @@ test('only a certificate that a member could use describes the cluster or adds a
     describeCluster: () => cluster,
     join: { describe: () => Replica.decode(Replica.encode({ id: PEER, peerURLs })), admit },
   });
-  const { signal } = new AbortController();
   const callsWith = async (pair: Pair) => {
     const security = { tls: (await openTls(planOf(pair), own, recordingLogger([]))).client };
     const argsAt = (at: string[]) => AdmitArgs.decode(AdmitArgs.encode({ id: BOB, peerURLs: at }));
+    const call = { ...security, url, timeoutMs: 60_000 };
     const outcomes = await Promise.allSettled([
-      describeCluster(url, security, 60_000),
-      askReplica(url, security, 60_000, signal),
-      requestAdmission(url, security, argsAt(peerURLs), signal),
-      requestAdmission(url, security, argsAt(['https://bob.members.example:2380']), signal),
+      describeCluster(call),
+      askReplica(call),
+      requestAdmission(call, argsAt(peerURLs)),
+      requestAdmission(call, argsAt(['https://bob.members.example:2380'])),
     ]);
     return outcomes.map((outcome) =>
       outcome.status === 'fulfilled'

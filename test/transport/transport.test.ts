@@ -89,7 +89,7 @@ test('rejects a caller of another cluster, one that looks for another member, an
     [
       new TestMember(t, ME),
       5n,
-      'this is member fd422379fda50e48, member 8e9e05c52164694d looks for 5',
+      'member 8e9e05c52164694d wants to reach member 5, but this is member fd422379fda50e48',
     ],
     [new TestMember(t, 6n), PEER, 'member 6 does not belong to this cluster'],
   ] as const;

@@ -21,7 +21,7 @@ import {
   onResponseEnded,
   RequestWithShortNames,
 } from '../../lib/private-fields.js';
-import { addressOf } from '../../net/peer-address.js';
+import { formatRemoteAddress } from '../../net/peer-address.js';
 
 /**
  * A connection whose request makes no progress for this long is closed. Idle connections have no
@@ -67,7 +67,7 @@ export class HttpConnection implements ChargedConnection, Evictable, ServedConne
     private readonly socket: Socket,
     budget: MemoryBudget,
   ) {
-    this.peerAddress = addressOf(socket);
+    this.peerAddress = formatRemoteAddress(socket);
     this.memory = budget.open(this);
   }
 

@@ -7,9 +7,9 @@ import { GrpcServer } from '../../http2/server.js';
 import type { GrpcServerOptions } from '../../http2/server-options.js';
 import type { Logger } from '../../lib/logger.js';
 import { peek } from '../../net/peek.js';
-import { remoteAddressOf } from '../../net/peer-address.js';
+import { remoteIp } from '../../net/peer-address.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
-import { peerCommonNameOf } from '../../tls/peer-certificate.js';
+import { verifiedCommonName } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';
 import { SERVER_STOPPED, statusOf } from '../errors.js';
 import { HttpServer } from './http-server.js';
@@ -96,7 +96,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);
     if (isGrpc) await serving;
-    budget.scheduler.run('input', [null, remoteAddressOf(socket) ?? '', 0], () => {
+    budget.scheduler.run('input', [null, remoteIp(socket) ?? '', 0], () => {
       socket.off('error', drop);
       if (socket.destroyed) return false;
       const connection = isGrpc ? server.accept(socket, commonName) : http.accept(socket);
@@ -110,7 +110,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
         chooseProtocol: choose('http/1.1', 'h2'),
         // A client without ALPN speaks HTTP/1.1, as in etcd.
         onSecure: (socket) =>
-          void accept(socket, socket.alpnProtocol === 'h2', peerCommonNameOf(socket)),
+          void accept(socket, socket.alpnProtocol === 'h2', verifiedCommonName(socket)),
         logger,
       })
     : null;

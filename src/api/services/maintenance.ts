@@ -1,5 +1,5 @@
 import { CallerTree } from '../../admission/callers.js';
-import { type Backup, databaseBytesOf } from '../../backup/format/writer.js';
+import { type Backup, readDatabaseSize } from '../../backup/format/writer.js';
 import { AlarmAction, encodeAlarms } from '../../kv/alarms.js';
 import type { Logger } from '../../lib/logger.js';
 import {
@@ -214,7 +214,7 @@ async function sendBackup(backup: Backup, isConfirmed: boolean, send: SendRespon
   const fields = { version: ETCD_CLUSTER_VERSION, raftkvIsUnconfirmed: !isConfirmed };
   try {
     let bytes = await backup.nextChunk();
-    let remainingBytes = bytes === null ? 0 : databaseBytesOf(bytes);
+    let remainingBytes = bytes === null ? 0 : readDatabaseSize(bytes);
     for (; bytes !== null; bytes = await backup.nextChunk()) {
       for (let at = 0; at < bytes.length; at += CHUNK_BYTES) {
         const blob = bytes.subarray(at, at + CHUNK_BYTES);

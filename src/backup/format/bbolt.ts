@@ -55,25 +55,15 @@ const MAX_NODE_BYTES = 500 * 1024 * 1024;
 
 export type Pair = readonly [key: Buffer, value: Buffer];
 
-interface Meta {
-  readonly pageBytes: number;
-  readonly root: number;
-  readonly pageCount: number;
-  readonly transactionId: bigint;
-}
-
 interface Page {
   readonly id: number;
   readonly bytes: Buffer;
 }
 
-/**
- * One bit for each page that a walk through the file has read. In a valid tree, no page is reached
- * twice.
- */
-type Visited = Uint8Array;
+/** Reads a page, during one walk through the file. */
+type PageReader = (id: number) => Page;
 
-export interface ByteSource {
+interface ByteSource {
   readonly sizeBytes: number;
   /**
    * Copies bytes, starting at `position`, into `target` at offset `at`. Returns the number of bytes
@@ -86,7 +76,7 @@ export interface ByteSource {
 function openFile(path: string): ByteSource {
   // Opening a pipe would wait for its writer.
   if (!statSync(path).isFile()) {
-    throw new SnapshotStreamError('this is no backup: it is not a regular file');
+    throw new SnapshotStreamError('this is not a backup: it is not a regular file');
   }
   const file = openSync(path, 'r');
   return {
@@ -103,7 +93,7 @@ function openFile(path: string): ByteSource {
  */
 export class BboltFile {
   readonly #source: ByteSource;
-  readonly #meta: Meta;
+  readonly #meta;
 
   /**
    * @param source a byte source or the path of a file. The content must not change until close()
@@ -123,7 +113,7 @@ export class BboltFile {
   }
 
   has(bucket: string): boolean {
-    return this.#rootOf(bucket, this.#noneVisited()) !== null;
+    return this.#findRoot(bucket, this.#walk()) !== null;
   }
 
   /**
@@ -131,101 +121,79 @@ export class BboltFile {
    * exist.
    */
   *pages(bucket: string): Iterable<readonly Pair[]> {
-    const visited = this.#noneVisited();
-    const root = this.#rootOf(bucket, visited);
-    if (root !== null) yield* this.#pairsBelow(root, visited);
+    const read = this.#walk();
+    const root = this.#findRoot(bucket, read);
+    if (root !== null) yield* orderedLeaves(root, read);
   }
 
-  /** The last pair of a bucket, or null. */
-  last(bucket: string): Pair | null {
-    const visited = this.#noneVisited();
-    let page = this.#rootOf(bucket, visited);
-    if (page === null) return null;
-    while (kindOf(page) === BRANCH) page = this.#page(childrenOf(page).at(-1)!, visited);
-    return pairsOf(page).at(-1) ?? null;
+  /** The last pair of a bucket. */
+  last(bucket: string): Pair | undefined {
+    const read = this.#walk();
+    let page = this.#findRoot(bucket, read);
+    if (page === null) return undefined;
+    while (!isLeaf(page)) page = read(readChildren(page).at(-1)!);
+    return readPairs(page).at(-1);
   }
 
   /** The hash of the content that `etcdutl snapshot status` prints. */
   hash(): number {
-    const visited = this.#noneVisited();
+    const read = this.#walk();
     let crc = 0;
-    for (const [name, root] of this.#buckets(visited)) {
+    for (const { name, root } of this.#buckets(read)) {
       crc = crc32c.buf(name, crc);
-      for (const pairs of this.#pairsBelow(root, visited)) {
-        for (const pair of pairs) for (const part of pair) crc = crc32c.buf(part, crc);
+      for (const pairs of orderedLeaves(root, read)) {
+        for (const part of pairs.flat()) crc = crc32c.buf(part, crc);
       }
     }
     return crc >>> 0;
   }
 
-  #noneVisited(): Visited {
-    return new Uint8Array(Math.ceil(this.#meta.pageCount / 8));
-  }
-
   /** Reads all bucket names, so that a damaged name does not make another bucket look absent. */
-  #rootOf(bucket: string, visited: Visited): Page | null {
-    let found: Page | null = null;
-    for (const [name, root] of this.#buckets(visited)) if (name.toString() === bucket) found = root;
+  #findRoot(bucket: string, read: PageReader): Page | null {
+    let found = null;
+    for (const { name, root } of this.#buckets(read)) if (name.toString() === bucket) found = root;
     return found;
   }
 
   /** The names of all buckets, with their root pages. */
-  *#buckets(visited: Visited): Iterable<readonly [Buffer, Page]> {
-    for (const pairs of this.#pairsBelow(this.#page(this.#meta.root, visited), visited)) {
+  *#buckets(read: PageReader) {
+    for (const pairs of orderedLeaves(read(this.#meta.root), read)) {
       for (const [name, bucket] of pairs) {
         if (bucket.length < BUCKET_HEAD_BYTES) throw damaged('a bucket is incomplete');
         const id = pageNumber(bucket, 0);
         const inline = bucket.subarray(BUCKET_HEAD_BYTES);
         if (id === 0 && inline.length < PAGE_HEAD_BYTES) throw damaged('a bucket is incomplete');
-        yield [name, id === 0 ? { id, bytes: inline } : this.#page(id, visited)];
+        yield { name, root: id === 0 ? { id, bytes: inline } : read(id) };
       }
     }
   }
 
-  *#pairsBelow(root: Page, visited: Visited): Iterable<readonly Pair[]> {
-    let last: Buffer | null = null;
-    for (const pairs of this.#leaves(root, 0, visited)) {
-      for (const [key] of pairs) {
-        if (key.length === 0) throw damaged('a key is empty');
-        if (last !== null && Buffer.compare(last, key) >= 0) {
-          throw damaged('its keys are not in order');
-        }
-        last = key;
-      }
-      yield pairs;
-    }
-  }
-
-  *#leaves(page: Page, depth: number, visited: Visited): Iterable<readonly Pair[]> {
-    if (kindOf(page) === LEAF) {
-      yield pairsOf(page);
-      return;
-    }
-    if (depth === MAX_DEPTH) throw damaged(`its pages are nested deeper than ${MAX_DEPTH} levels`);
-    for (const child of childrenOf(page)) {
-      yield* this.#leaves(this.#page(child, visited), depth + 1, visited);
-    }
-  }
-
-  #page(id: number, visited: Visited): Page {
+  /** Begins a walk through the file. In a valid tree, it reaches no page twice. */
+  #walk(): PageReader {
     const { pageBytes, pageCount } = this.#meta;
-    if (id < 2 || id >= pageCount) {
-      throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
-    }
-    const first = this.#read(id * pageBytes, pageBytes);
-    if (pageNumber(first, 0) !== id) throw damaged(`page ${id} is another page`);
-    const more = first.readUInt32LE(12);
-    if (id + more >= pageCount) throw damaged(`page ${id} has ${more} more pages, beyond the end`);
-    if (more * pageBytes > MAX_NODE_BYTES) {
-      throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
-    }
-    for (let one = id; one <= id + more; one++) {
-      const at = Math.floor(one / 8);
-      const bit = 1 << (one % 8);
-      if (visited[at]! & bit) throw damaged(`page ${one} is used twice`);
-      visited[at]! |= bit;
-    }
-    return { id, bytes: more === 0 ? first : this.#read(id * pageBytes, (1 + more) * pageBytes) };
+    /** One bit for each page. */
+    const visited = new Uint8Array(Math.ceil(pageCount / 8));
+    return (id) => {
+      if (id < 2 || id >= pageCount) {
+        throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
+      }
+      const first = this.#read(id * pageBytes, pageBytes);
+      if (pageNumber(first, 0) !== id) throw damaged(`page ${id} has a different id`);
+      const more = first.readUInt32LE(12);
+      if (id + more >= pageCount) {
+        throw damaged(`page ${id} has ${more} more pages, beyond the end`);
+      }
+      if (more * pageBytes > MAX_NODE_BYTES) {
+        throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
+      }
+      for (let one = id; one <= id + more; one++) {
+        const at = Math.floor(one / 8);
+        const bit = 1 << (one % 8);
+        if (visited[at]! & bit) throw damaged(`page ${one} is used twice`);
+        visited[at]! |= bit;
+      }
+      return { id, bytes: more === 0 ? first : this.#read(id * pageBytes, (1 + more) * pageBytes) };
+    };
   }
 
   #read(position: number, length: number): Buffer {
@@ -238,8 +206,8 @@ export class BboltFile {
     return bytes;
   }
 
-  #currentMeta(): Meta {
-    const metas: Meta[] = [];
+  #currentMeta() {
+    const metas = [];
     const size = this.#source.sizeBytes;
     // The second meta page follows the first. If the first is damaged, the page size is unknown, so
     // every possible size is tried.
@@ -248,7 +216,7 @@ export class BboltFile {
       at <= MAX_PAGE_BYTES && at + MIN_PAGE_BYTES <= size;
       at = Math.max(2 * at, MIN_PAGE_BYTES)
     ) {
-      const meta = metaOf(this.#read(at + PAGE_HEAD_BYTES, META_BYTES));
+      const meta = decodeMeta(this.#read(at + PAGE_HEAD_BYTES, META_BYTES));
       if (meta !== null && (at === 0 || at === meta.pageBytes)) metas.push(meta);
     }
     const [current] = metas.sort((a, b) => (a.transactionId > b.transactionId ? -1 : 1));
@@ -257,7 +225,7 @@ export class BboltFile {
       throw new SnapshotStreamError(
         start.equals(GZIP_START)
           ? 'this file is compressed: unpack it with gunzip'
-          : 'this is no backup: it has no meta page of bbolt',
+          : 'this is not a backup: it has no bbolt meta page',
       );
     }
     if (current.pageCount * current.pageBytes > size) {
@@ -268,7 +236,7 @@ export class BboltFile {
 }
 
 /** Decodes a meta page. Returns null if it is damaged. */
-function metaOf(bytes: Buffer): Meta | null {
+function decodeMeta(bytes: Buffer) {
   if (bytes.readUInt32LE(0) !== MAGIC || bytes.readUInt32LE(4) !== VERSION) return null;
   if (fnv1a(bytes.subarray(0, META_HASHED_BYTES)) !== bytes.readBigUInt64LE(META_HASHED_BYTES)) {
     return null;
@@ -289,32 +257,52 @@ function fnv1a(bytes: Buffer): bigint {
   return hash;
 }
 
-function kindOf({ id, bytes }: Page): typeof BRANCH | typeof LEAF {
+/** Yields the pairs of each leaf below `root`, and checks their order. */
+function* orderedLeaves(root: Page, read: PageReader): Iterable<readonly Pair[]> {
+  let last: Buffer | undefined;
+  function* below(page: Page, depth: number): Iterable<readonly Pair[]> {
+    if (isLeaf(page)) {
+      const pairs = readPairs(page);
+      for (const [key] of pairs) {
+        if (key.length === 0) throw damaged('a key is empty');
+        if (last && last.compare(key) >= 0) throw damaged('its keys are not in order');
+        last = key;
+      }
+      yield pairs;
+      return;
+    }
+    if (depth === MAX_DEPTH) throw damaged(`its pages are nested deeper than ${MAX_DEPTH} levels`);
+    for (const child of readChildren(page)) yield* below(read(child), depth + 1);
+  }
+  yield* below(root, 0);
+}
+
+function isLeaf({ id, bytes }: Page): boolean {
   const kind = bytes.readUInt16LE(8);
   if (kind !== BRANCH && kind !== LEAF) {
     throw damaged(`page ${id} has kind ${kind}, expected a branch or a leaf`);
   }
-  return kind;
+  return kind === LEAF;
 }
 
 /** The start of each element. */
-function* elementsOf({ id, bytes }: Page): Iterable<number> {
+function* elementOffsets({ id, bytes }: Page): Iterable<number> {
   const end = PAGE_HEAD_BYTES + bytes.readUInt16LE(10) * ELEMENT_BYTES;
   if (end > bytes.length) throw damaged(`page ${id} has more elements than fit`);
   for (let at = PAGE_HEAD_BYTES; at < end; at += ELEMENT_BYTES) yield at;
 }
 
-function childrenOf(page: Page): number[] {
-  const children = Array.from(elementsOf(page), (at) => pageNumber(page.bytes, at + 8));
+function readChildren(page: Page): number[] {
+  const children = Array.from(elementOffsets(page), (at) => pageNumber(page.bytes, at + 8));
   if (children.length === 0) throw damaged(`page ${page.id} is a branch without children`);
   return children;
 }
 
 /** Views into the page. */
-function pairsOf(page: Page): Pair[] {
+function readPairs(page: Page): Pair[] {
   const { id, bytes } = page;
   let end = 0;
-  return Array.from(elementsOf(page), (at) => {
+  return Array.from(elementOffsets(page), (at) => {
     const keyAt = at + bytes.readUInt32LE(at + 4);
     // If values could overlap, a small file could expand to any amount of data.
     if (keyAt < end) throw damaged(`page ${id} has values that overlap`);
@@ -367,7 +355,7 @@ const MAX_LEAVES = 60_000;
 export async function* bboltChunks(
   buckets: Readonly<Record<string, Bucket>>,
 ): AsyncIterable<Buffer> {
-  const root = Object.values(buckets).reduce((sum, bucket) => sum + layoutOf(bucket).maxPages, 2);
+  const root = Object.values(buckets).reduce((sum, bucket) => sum + planLayout(bucket).maxPages, 2);
   yield Buffer.concat([encodeMeta(0, root), encodeMeta(1, root)]);
   let next = 2;
   const named: Pair[] = [];
@@ -380,7 +368,7 @@ export async function* bboltChunks(
       next += page.length / PAGE_BYTES;
       return page;
     };
-    for await (const pairs of leavesOf(buckets[name]!)) {
+    for await (const pairs of splitIntoLeaves(buckets[name]!)) {
       yield append('leaf', pairs);
       // The bytes are copied, because views would keep their pages in memory.
       if (pairs[0]) {
@@ -396,16 +384,13 @@ export async function* bboltChunks(
 }
 
 /** Reads the size of a file that bboltChunks writes from its first chunk. */
-export function databaseBytesOf(firstChunk: Buffer): number {
-  const meta = metaOf(firstChunk.subarray(PAGE_HEAD_BYTES));
+export function readDatabaseSize(firstChunk: Buffer): number {
+  const meta = decodeMeta(firstChunk.subarray(PAGE_HEAD_BYTES));
   if (meta === null) throw damaged('it does not begin with a meta page');
   return meta.pageCount * meta.pageBytes;
 }
 
-function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): {
-  leafBytes: number;
-  maxPages: number;
-} {
+function planLayout({ maxPairs, maxBytes, maxKeyBytes }: Bucket) {
   const bytes = maxPairs * ELEMENT_BYTES + maxBytes;
   const leafBytes = Math.max(MIN_LEAF_BYTES, bytes / MAX_LEAVES);
   const leaves = Math.floor(bytes / leafBytes) + 1;
@@ -417,8 +402,8 @@ function layoutOf({ maxPairs, maxBytes, maxKeyBytes }: Bucket): {
 }
 
 /** All leaves but the last have at least `leafBytes`. An empty bucket has one empty leaf. */
-async function* leavesOf(bucket: Bucket): AsyncIterable<Pair[]> {
-  const { leafBytes } = layoutOf(bucket);
+async function* splitIntoLeaves(bucket: Bucket): AsyncIterable<Pair[]> {
+  const { leafBytes } = planLayout(bucket);
   let pairs: Pair[] = [];
   let bytes = 0;
   for await (const page of bucket.pages) {

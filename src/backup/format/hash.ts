@@ -1,5 +1,4 @@
 import { createHash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
 import { SnapshotStreamError } from '../../storage/errors.js';
 
 /**
@@ -8,7 +7,6 @@ import { SnapshotStreamError } from '../../storage/errors.js';
  */
 const BLOCK_BYTES = 512;
 const HASH_BYTES = 32;
-const READ_BYTES = 1024 * 1024;
 
 /** Appends the SHA-256 to a database. */
 export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer> {
@@ -23,12 +21,9 @@ export async function* withHash(chunks: AsyncIterable<Buffer>): AsyncIterable<Bu
 /**
  * Verifies the SHA-256 at the end of a backup.
  *
- * @param backup its path, or its content
- * @throws SnapshotStreamError, or an error of the file system
+ * @throws SnapshotStreamError, or the error of `chunks`
  */
-export async function checkHash(backup: string | AsyncIterable<Buffer>): Promise<void> {
-  const chunks: AsyncIterable<Buffer> =
-    typeof backup === 'string' ? createReadStream(backup, { highWaterMark: READ_BYTES }) : backup;
+export async function checkHash(chunks: AsyncIterable<Buffer>): Promise<void> {
   const hash = createHash('sha256');
   let sizeBytes = 0;
   let tail = Buffer.alloc(0);

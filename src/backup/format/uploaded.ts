@@ -12,8 +12,8 @@ import {
   userKey,
 } from '../../kv/auth/auth-store.js';
 import { encodeLeaseKey } from '../../kv/lease-table.js';
-import { loadState, loadTable, type StateRecord, stateWrite } from '../../kv/load.js';
-import type { KvStore, KvWrite, Table } from '../../kv/ports.js';
+import { loadState, loadTable, stateWrite } from '../../kv/load.js';
+import type { KvStore, KvWrite } from '../../kv/ports.js';
 import { BLOCK_BYTES, blockKey, removalsOf, restoreRefused } from '../../kv/restore.js';
 import { beginTimeline, raisedRevision } from '../../kv/timeline.js';
 import { formatId } from '../../lib/ids.js';
@@ -22,7 +22,7 @@ import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
 import type { Upload } from '../../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../../rpc/wire.js';
 import { DamageError, NewerFormatError, SnapshotStreamError } from '../../storage/errors.js';
-import { BboltFile, type ByteSource } from './bbolt.js';
+import { BboltFile } from './bbolt.js';
 import { type Census, EtcdBackup, inBatches } from './reader.js';
 
 /**
@@ -38,31 +38,47 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   const { upload, ...rest } = await loadState(store);
   if (upload === undefined || upload.finishedMs === 0) return null;
   const state = { ...rest, upload: undefined };
-  const open = () => backupOf(store, upload);
-  const problem = await problemOf(store, open);
-  if (problem !== null) {
+  try {
+    // All records are checked before anything is replaced. The empty writes yield to the event
+    // loop.
+    const batches = inBatches(openUpload(store, upload).writes(false));
+    while (!batches.next().done) await store.write([]);
+  } catch (thrown) {
+    if (!isInvalid(thrown)) throw thrown;
     const lease: KvWrite = { table: 'lease', key: encodeLeaseKey(upload.id), value: null };
     await store.write([lease, ...removalsOf(upload), stateWrite(state)]);
-    logger.error({ reason: problem }, 'did not restore an invalid backup');
+    logger.error({ reason: thrown.message }, 'did not restore an invalid backup');
     return null;
   }
 
-  logger.info({ sizeBytes: upload.sizeBytes }, 'replacing the data by those of a backup');
-  for (const table of ['revision', 'lease', 'alarm'] as const) await clear(store, table);
-  const backup = open();
+  logger.info({ sizeBytes: upload.sizeBytes }, 'replacing the data with a backup');
+  for (const table of ['revision', 'lease', 'alarm'] as const) {
+    for await (const page of store.scan(table)) {
+      await store.write(page.map(([key]) => ({ table, key, value: null })));
+    }
+  }
+  const backup = openUpload(store, upload);
   const authWrites: KvWrite[] = [];
   for (const batch of inBatches(backup.writes(false))) {
     for (const write of batch) if (write.table === 'auth') authWrites.push(write);
     await store.write(batch.filter(({ table }) => table !== 'auth'));
   }
-  const restored = restoredState(state, backup, upload, logger);
+  const { id, finishedMs, backupTimelineId: from } = upload;
+  const { revisionRecords, finishedCompactRevision } = backup.state();
+  const revision = raisedRevision(Math.max(state.revision, backup.revision), finishedMs, logger);
+  const restored = {
+    ...beginTimeline(state, revision, { kind: 'liveRestore', id, from }),
+    finishedCompactRevision,
+    revisionRecords,
+    automaticRestore: undefined,
+  };
   const auth = await mergedAuth(store, authWrites);
   await store.write([...auth, ...removalsOf(upload), stateWrite(restored)]);
   return {
-    timelineId: formatId(upload.id),
+    timelineId: formatId(id),
     backupRevision: backup.revision,
     formerRevision: state.revision,
-    revision: restored.revision,
+    revision,
   };
 }
 
@@ -77,7 +93,7 @@ export function* censusOfUpload(
 ): Generator<void, Census> {
   if (upload.receivedBytes < upload.sizeBytes) throw restoreRefused('the backup is incomplete');
   try {
-    return yield* backupOf(store, upload).censusInSteps(maxMemoryBytes);
+    return yield* openUpload(store, upload).censusInSteps(maxMemoryBytes);
   } catch (thrown) {
     throw isInvalid(thrown) ? restoreRefused(`the backup is invalid: ${thrown.message}`) : thrown;
   }
@@ -88,7 +104,7 @@ export function* censusOfUpload(
  * null if it fits into all of them.
  * @param sizeText formats a number of bytes
  */
-export function shortageOf(
+export function describeShortage(
   members: readonly DescribedMember[],
   needs: Pick<Census, 'dataBytes' | 'memoryBytes'> & { readonly diskBytes: number },
   sizeText: (bytes: number) => string,
@@ -109,48 +125,9 @@ export function shortageOf(
   return null;
 }
 
-function backupOf(store: Pick<KvStore, 'get'>, upload: Upload): EtcdBackup {
-  return new EtcdBackup(new BboltFile(sourceOf(store, upload)), upload.id);
-}
-
 function isInvalid(thrown: unknown): thrown is Error {
   const kinds = [SnapshotStreamError, MalformedMessageError, NewerFormatError];
   return kinds.some((kind) => thrown instanceof kind);
-}
-
-/** Reads all records of the backup. Returns why they are invalid, or null if they are valid. */
-async function problemOf(store: KvStore, open: () => EtcdBackup): Promise<string | null> {
-  try {
-    // The empty writes yield to the event loop.
-    const batches = inBatches(open().writes(false))[Symbol.iterator]();
-    while (batches.next().done !== true) await store.write([]);
-    return null;
-  } catch (thrown) {
-    if (!isInvalid(thrown)) throw thrown;
-    return thrown.message;
-  }
-}
-
-async function clear(store: KvStore, table: Table): Promise<void> {
-  for await (const page of store.scan(table)) {
-    await store.write(page.map(([key]) => ({ table, key, value: null })));
-  }
-}
-
-function restoredState(
-  state: StateRecord,
-  backup: EtcdBackup,
-  { id, finishedMs, backupTimelineId }: Upload,
-  logger: Logger,
-): StateRecord {
-  const { revisionRecords, finishedCompactRevision } = backup.state();
-  const revision = raisedRevision(Math.max(state.revision, backup.revision), finishedMs, logger);
-  return {
-    ...beginTimeline(state, revision, { kind: 'liveRestore', id, from: backupTimelineId }),
-    finishedCompactRevision,
-    revisionRecords,
-    automaticRestore: undefined,
-  };
 }
 
 /**
@@ -166,25 +143,25 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
     key,
     value: null,
   }));
-  const nameOf = (key: Buffer) => key.toString('latin1');
-  const writes = new Map([...removals, ...restored].map((write) => [nameOf(write.key), write]));
+  const toText = (key: Buffer) => key.toString('latin1');
+  const writes = new Map([...removals, ...restored].map((write) => [toText(write.key), write]));
   for (const user of present.isEnabled ? present.userNames() : []) {
-    if (present.hasRole(user, ROOT)) writes.delete(nameOf(userKey(user)));
+    if (present.hasRole(user, ROOT)) writes.delete(toText(userKey(user)));
   }
-  const former = AuthSettings.decode(writes.get(nameOf(SETTINGS_KEY))?.value as Buffer);
+  const former = AuthSettings.decode(writes.get(toText(SETTINGS_KEY))?.value as Buffer);
   const highest = Math.max(present.revision, former.revision);
   const value = AuthSettings.encode({
     isEnabled: present.isEnabled || former.isEnabled,
     // `--initial-root-password-file` must still see that the store has never had users.
     revision: highest === FIRST_AUTH_REVISION ? highest : highest + 1,
   });
-  writes.set(nameOf(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });
+  writes.set(toText(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });
   return [...writes.values()];
 }
 
-function sourceOf(store: Pick<KvStore, 'get'>, { sizeBytes }: Upload): ByteSource {
+function openUpload(store: Pick<KvStore, 'get'>, { id, sizeBytes }: Upload): EtcdBackup {
   let last: { readonly block: number; readonly bytes: Buffer | undefined } | undefined;
-  return {
+  const file = new BboltFile({
     sizeBytes,
     read(target, at, position) {
       if (position >= sizeBytes) return 0;
@@ -194,5 +171,6 @@ function sourceOf(store: Pick<KvStore, 'get'>, { sizeBytes }: Upload): ByteSourc
       return last.bytes.copy(target, at, position % BLOCK_BYTES);
     },
     close() {},
-  };
+  });
+  return new EtcdBackup(file, id);
 }

@@ -8,10 +8,11 @@ import { readTimeline, timelineChain } from '../../kv/timeline.js';
 import { deletedKeyOf } from '../../kv/wire/key-value.js';
 import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
 import { bboltChunks, type Bucket, type Pair } from './bbolt.js';
+import { MAX_REVISION_BYTES, revisionKey } from './changes.js';
 import { withHash } from './hash.js';
-import { MAX_REVISION_BYTES, ORIGIN_KEY, revisionKey } from './reader.js';
+import { ORIGIN_KEY } from './reader.js';
 
-export { databaseBytesOf } from './bbolt.js';
+export { readDatabaseSize } from './bbolt.js';
 
 /**
  * The data that a member had applied when the backup was opened, as the content of a backup file
@@ -71,17 +72,17 @@ export async function* backupChunks(
       pages: [leasePairs(leases)],
     },
     ...authBuckets(await loadTable(view, 'auth', decodeAuthRecord)),
-    meta: bucketOf([...compactionPairs(state), originPair(state, clusterId)].sort(byKey)),
+    meta: toBucket(metaPairs(state, clusterId)),
   };
   for (const name of ['alarm', 'cluster', 'members', 'members_removed']) {
-    buckets[name] = bucketOf([]);
+    buckets[name] = toBucket([]);
   }
   yield* withHash(bboltChunks(buckets));
 }
 
 async function* changePairs(view: View, state: StateRecord): AsyncIterable<Iterable<Pair>> {
   let last = FIRST_REVISION;
-  function* pairsOf(page: readonly Pair[]): Iterable<Pair> {
+  function* toPairs(page: readonly Pair[]): Iterable<Pair> {
     for (const [, chunk] of page) {
       for (const { main, sub, kv } of decodeChunk(chunk)) {
         last = main;
@@ -90,7 +91,7 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
       }
     }
   }
-  for await (const page of view.scan('revision')) yield pairsOf(page);
+  for await (const page of view.scan('revision')) yield toPairs(page);
   // After --bump-revision, the latest revision has no change. An empty record is added for it,
   // because etcdutl takes the revision of a backup from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
@@ -117,34 +118,27 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
       settings.push([Buffer.from('authRevision'), revision]);
     }
   }
-  return { auth: bucketOf(settings), authUsers: bucketOf(users), authRoles: bucketOf(roles) };
+  return { auth: toBucket(settings), authUsers: toBucket(users), authRoles: toBucket(roles) };
 }
 
 /**
  * If the finished and the scheduled compact revision differ, etcd completes the compaction when it
  * starts.
  */
-function compactionPairs(state: StateRecord): Pair[] {
-  const revisions = {
-    finishedCompactRev: state.finishedCompactRevision,
-    scheduledCompactRev: state.compactRevision,
-  };
-  return Object.entries(revisions)
-    .filter(([, revision]) => revision !== NEVER_COMPACTED)
-    .map(([name, revision]) => [Buffer.from(name), revisionKey(revision)]);
+function metaPairs(state: StateRecord, clusterId: bigint): Pair[] {
+  const compaction = (name: string, revision: number): Pair[] =>
+    revision === NEVER_COMPACTED ? [] : [[Buffer.from(name), revisionKey(revision)]];
+  const [timelineId, ...after] = timelineChain(readTimeline(state), clusterId);
+  const origin = BackupOrigin.encode({ clusterId, timelineId, after, index: state.appliedIndex });
+  // The keys must be in order.
+  return [
+    ...compaction('finishedCompactRev', state.finishedCompactRevision),
+    [Buffer.from(ORIGIN_KEY), origin],
+    ...compaction('scheduledCompactRev', state.compactRevision),
+  ];
 }
 
-function originPair(state: StateRecord, clusterId: bigint): Pair {
-  const [own, ...after] = timelineChain(readTimeline(state), clusterId);
-  const origin = { clusterId, timelineId: own, after, index: state.appliedIndex };
-  return [Buffer.from(ORIGIN_KEY), BackupOrigin.encode(origin)];
-}
-
-function byKey([a]: Pair, [b]: Pair): number {
-  return a.compare(b);
-}
-
-function bucketOf(pairs: readonly Pair[]): Bucket {
+function toBucket(pairs: readonly Pair[]): Bucket {
   return {
     maxPairs: pairs.length,
     maxBytes: pairs.reduce((sum, [key, value]) => sum + key.length + value.length, 0),

@@ -37,7 +37,7 @@ export const NOTHING: Listing = {
  * Invariant: the offer has neither a backup nor a problem only if both locations are empty. Only
  * then may the cluster start without data.
  */
-export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): RestoreOffer {
+export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): RestoreOffer {
   const isChosen = restoreFrom.locations.length > 0 || restoreFrom.problem !== '';
   const {
     locations: all,
@@ -48,8 +48,8 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
     isUnknown,
   } = isChosen ? restoreFrom : backupDir;
   const unusable = [...damaged, ...superseded];
-  const locations = summaryOf(all.filter((location) => !unusable.includes(location)));
-  const excluded = summaryOf([...unusable, ...(isChosen ? backupDir.locations : [])]);
+  const locations = summarize(all.filter((location) => !unusable.includes(location)));
+  const excluded = summarize([...unusable, ...(isChosen ? backupDir.locations : [])]);
   const [location] = newestAmong(locations);
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
@@ -63,7 +63,7 @@ export function offerOf(backupDir: Listing, restoreFrom: Listing = NOTHING): Res
 }
 
 /** Omits the backups that cannot affect which one is chosen. */
-function summaryOf(locations: readonly string[]): string[] {
+function summarize(locations: readonly string[]): string[] {
   const scheduled = scheduledAmong(locations.map((name) => ({ name })));
   const newest = newestOfEach(scheduled, ({ timelineId, after }) => [timelineId, after].join());
   const files = locations.filter((location) => parseBackupName(location) === null);

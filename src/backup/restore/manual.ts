@@ -9,13 +9,14 @@ import {
 } from '../../config/initial-cluster.js';
 import { checkWalDir, flagOf } from '../../config/server-config.js';
 import { missingDirectories, PARTIAL } from '../../lib/files.js';
-import { type Disk, kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
+import { kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
 import { LOCK_NAME } from '../../storage/leveldb/directory-lock.js';
 import { LevelDisk, openDataDirectory } from '../../storage/leveldb/level-disk.js';
 import { assertNoData, hasIncompleteRestore, MEMBER_FILE } from '../../storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../storage/raft-store.js';
-import { type BackupReading, MAX_BUMPED_REVISION, withBackup } from '../format/reader.js';
+import { MAX_BUMPED_REVISION } from '../format/changes.js';
+import { type BackupReading, type EtcdBackup, withBackup } from '../format/reader.js';
 import { restoreMember, type RestoreOptions } from './new-member.js';
 import { restoredFrom } from './offers.js';
 
@@ -51,9 +52,20 @@ const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
  * removed.
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
-  const { dataDir, walDir = null } = restore;
+  const { dataDir, walDir = null, bumpRevision = 0, onProgress } = restore;
   checkWalDir(dataDir, walDir, flagOf);
-  const options = newMemberOf(restore);
+  const { clusterId, members } = identifyCluster(restore.members, restore.clusterToken);
+  const own = members.find(({ name }) => name === restore.name);
+  if (own === undefined) throw new TypeError(`${restore.name} is not in members`);
+  const options = {
+    memberId: own.id,
+    clusterId,
+    bumpRevision,
+    members: initialMemberRecords(members),
+    restoredFrom: restoredFrom(restore.backup),
+    isManual: true,
+    onProgress,
+  };
   const paths = directoriesOf({ dataDir, walDir }).map((path) => resolve(path));
   const missing = new Set(paths.flatMap(missingDirectories));
   try {
@@ -63,10 +75,14 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       for (const path of paths) await requireEmpty(path, paths);
     }
     return await withBackup(restore.backup, restore, async (backup) => {
-      checkRevision(backup.revision, options.bumpRevision);
+      const revision = backup.revision + bumpRevision;
+      if (bumpRevision > 0 && revision > MAX_BUMPED_REVISION) {
+        const sum = `revision ${backup.revision} of the backup and ${bumpRevision}`;
+        throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_BUMPED_REVISION}`);
+      }
       for (const path of paths) restrictToOwner(path);
-      await fillOrEmpty(dataDir, walDir, (disk) => restoreMember(disk, backup, options));
-      return backup.revision + options.bumpRevision;
+      await fillOrEmpty(dataDir, walDir, backup, options);
+      return revision;
     });
   } catch (thrown) {
     // Removes the directories that this call created, innermost first. A directory that is not
@@ -74,22 +90,6 @@ export async function restoreBackup(restore: Restore): Promise<number> {
     for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
     throw thrown;
   }
-}
-
-function newMemberOf(restore: Restore): RestoreOptions {
-  const { name, members, clusterToken, bumpRevision = 0, onProgress } = restore;
-  const cluster = identifyCluster(members, clusterToken);
-  const own = cluster.members.find((member) => member.name === name);
-  if (own === undefined) throw new TypeError(`${name} is not in members`);
-  return {
-    memberId: own.id,
-    clusterId: cluster.clusterId,
-    bumpRevision,
-    members: initialMemberRecords(cluster.members),
-    restoredFrom: restoredFrom(restore.backup),
-    isManual: true,
-    onProgress,
-  };
 }
 
 /** @param paths the directories of the member. One may be inside the other */
@@ -103,11 +103,12 @@ async function requireEmpty(path: string, paths: readonly string[]): Promise<voi
   );
 }
 
-/** Locks the directories while `fill` runs. Empties them if it fails. */
+/** Locks the directories during the restore. Empties them if it fails. */
 async function fillOrEmpty(
   dataDir: string,
   walDir: string | null,
-  fill: (disk: Disk) => Promise<void>,
+  backup: EtcdBackup,
+  options: RestoreOptions,
 ): Promise<void> {
   const directory = await openDataDirectory(dataDir, { logDir: walDir });
   const { disk } = directory;
@@ -116,7 +117,7 @@ async function fillOrEmpty(
     // member.
     await assertNoData(disk);
     try {
-      await fill(disk);
+      await restoreMember(disk, backup, options);
     } catch (thrown) {
       // The marker is removed after the member's other files, so that the member cannot start after
       // a crash during the cleanup.
@@ -129,10 +130,4 @@ async function fillOrEmpty(
   } finally {
     await directory.close();
   }
-}
-
-function checkRevision(revision: number, bumpRevision: number): void {
-  if (bumpRevision === 0 || revision + bumpRevision <= MAX_BUMPED_REVISION) return;
-  const sum = `revision ${revision} of the backup and ${bumpRevision}`;
-  throw new ConfigError(`--bump-revision: the sum of ${sum} is above ${MAX_BUMPED_REVISION}`);
 }

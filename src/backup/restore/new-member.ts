@@ -46,11 +46,10 @@ export async function restoreMember(
 ): Promise<void> {
   const { memberId, clusterId, members } = options;
   const voters = members.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
-  const snapshot = { ...FIRST_ENTRY, configuration: { voters, learners: [] } };
   await createMemberStore(disk, {
     memberId,
     clusterId,
-    snapshot,
+    snapshot: { ...FIRST_ENTRY, configuration: { voters, learners: [] } },
     knownMembers: members,
     isRestored: options.isManual === true,
     fill: (kv) => fill(kv, backup, options),
@@ -76,7 +75,7 @@ async function fill(
   const records = members.map((member): KvWrite => {
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
-  const revision = backup.state().revision + bumpRevision;
+  const revision = backup.revision + bumpRevision;
   // The origin is the same for all members that are restored from the same data.
   const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
   const cause = { kind: 'restore', origin, from: restoredFrom } as const;

@@ -1,6 +1,6 @@
 import { groupBy } from '../../lib/group-by.js';
 import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
-import { fileNameOf, lastBackups, parseBackupName, scheduledAmong } from '../names.js';
+import { lastSegment, lastBackups, parseBackupName, scheduledAmong } from '../names.js';
 import type { ClusterMember } from './new-member.js';
 
 /*
@@ -60,8 +60,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const all = candidates
     .toSorted((a, b) => (a.url < b.url ? -1 : 1))
     .flatMap(({ url, restore }) => (restore ? { ...restore, url } : []));
-  const highestRank = Math.max(...all.map(rankOf));
-  const offers = all.filter((offer) => rankOf(offer) === highestRank);
+  const highestRank = Math.max(...all.map(rank));
+  const offers = all.filter((offer) => rank(offer) === highestRank);
   const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
   // A source that cannot be read may have a newer backup, but a missing path cannot.
@@ -74,28 +74,28 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   }
   const [location] = newest;
   if (location === undefined) return { kind: 'empty' };
-  const urlOf = (one: string) => offers.find((offer) => offer.locations.includes(one))?.url;
+  const findOwner = (one: string) => offers.find((offer) => offer.locations.includes(one))?.url;
   if (newest.length > 1) {
-    const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${urlOf(one)})`);
+    const listed = newest.slice(0, MAX_LISTED).map((one) => `${one} (at ${findOwner(one)})`);
     const reason =
-      `cannot tell which of ${newest.length} backups has the data that count: ` +
+      `cannot tell which of ${newest.length} backups to restore: ` +
       `${listed.join(', ')}. Choose one, and restart the member that has it with ` +
-      '--restore-from and its path. No other member may name another one';
+      '--restore-from and its path. No other member may name a different backup';
     return { kind: 'wait', reason };
   }
   const known = all.flatMap((offer) => [...offer.locations, ...offer.excluded]);
   const passedOver = newestAmong(known).filter(
-    (other) => fileNameOf(other) !== fileNameOf(location),
+    (other) => lastSegment(other) !== lastSegment(location),
   );
   const unread = all.filter(({ problem }) => problem).map((one) => `${one.url}: ${one.problem}`);
-  return { kind: 'restore', url: urlOf(location) ?? '', location, passedOver, unread };
+  return { kind: 'restore', url: findOwner(location) ?? '', location, passedOver, unread };
 }
 
 /**
  * A file that an operator has named ranks highest. Next is a `--restore-from` that is a folder or a
  * missing path, and last is `--backup-dir`.
  */
-function rankOf({ backup, isChosen }: RestoreOffer): number {
+function rank({ backup, isChosen }: RestoreOffer): number {
   return backup?.isNamed ? NAMED : Number(isChosen);
 }
 
@@ -111,7 +111,7 @@ export function newestAmong(locations: readonly string[]): string[] {
 
 /** Files with the same name count as copies. */
 function eachNameOnce(locations: readonly string[]): string[] {
-  return [...groupBy(locations, fileNameOf).values()].flatMap((copies) => copies.slice(0, 1));
+  return [...groupBy(locations, lastSegment).values()].flatMap((copies) => copies.slice(0, 1));
 }
 
 /** The timelines that a cluster follows after this restore, its parent first. */

@@ -16,7 +16,7 @@ import { type EtcdBackup, withBackup } from '../format/reader.js';
 import { candidatesAmong, isBackupName, parseBackupName } from '../names.js';
 import { splitLocation } from '../stores/location.js';
 import type { BackupStore, StoredFile } from '../stores/store.js';
-import { type Listing, NOTHING, offerOf } from './listing.js';
+import { type Listing, NOTHING, buildOffer } from './listing.js';
 import { type ClusterMember, restoreMember } from './new-member.js';
 import { type Choice, restoredFrom, type Restorer } from './offers.js';
 
@@ -60,7 +60,7 @@ export class RestoreSource implements Restorer {
 
   constructor(private readonly parts: RestoreSourceParts) {
     const unread = unknown('it has not read its backups yet');
-    this.offer = offerOf(unread, parts.config.restoreFrom === null ? NOTHING : unread);
+    this.offer = buildOffer(unread, parts.config.restoreFrom === null ? NOTHING : unread);
   }
 
   async refresh(): Promise<void> {
@@ -68,7 +68,7 @@ export class RestoreSource implements Restorer {
     const { backups, restoreFrom } = this.parts.config;
     this.#found = [];
     const scheduled = await this.#list(backups?.directory ?? null, true);
-    this.offer = offerOf(scheduled, await this.#list(restoreFrom, false));
+    this.offer = buildOffer(scheduled, await this.#list(restoreFrom, false));
     this.#refreshAt = this.parts.clock.now() + REFRESH_MS;
   }
 
@@ -79,13 +79,14 @@ export class RestoreSource implements Restorer {
     logger.info({ backup: backup.location }, 'restoring a backup');
     try {
       const path = await this.#fetch(backup);
-      if (path !== null) await this.#restoreFile(path, choice, cluster);
-      return path !== null;
+      if (path === null) return false;
+      await this.#restoreFile(path, choice, cluster);
+      return true;
     } catch (thrown) {
       if (!(thrown instanceof SnapshotStreamError)) throw thrown;
       const reason = asError(thrown.cause ?? thrown).message;
       logger.error({ backup: backup.location, reason }, 'skipping a damaged backup');
-      this.#damaged.add(versionOf(backup));
+      this.#damaged.add(fileVersion(backup));
       this.#refreshAt = -Infinity;
       await this.refresh();
       return false;
@@ -155,7 +156,7 @@ export class RestoreSource implements Restorer {
         .map((file) => ({ ...file, store, isNamed, location: store.locationOf(file.name) }));
       if (files === null || (isNamed && found.length === 0)) return missing(location);
       this.#found = this.#found.concat(found);
-      const damaged = found.filter((file) => this.#damaged.has(versionOf(file)));
+      const damaged = found.filter((file) => this.#damaged.has(fileVersion(file)));
       const intact = found.filter((file) => !damaged.includes(file));
       const candidates = new Set(isNamed ? intact : candidatesAmong(intact));
       return {
@@ -184,13 +185,13 @@ function requireFit(backup: EtcdBackup, location: string) {
   throw new ConfigError(
     `${location} does not fit into the heap: its keys (${keys} or more) need more than the ` +
       `${Math.round(keyBytes / 2 ** 20)} MiB that they may have. Nothing was restored. ` +
-      'Give each member as much memory as those that wrote it: raise the limit of its container, ' +
+      'Give each member as much memory as the members that wrote it: raise the limit of its container, ' +
       'or --max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
   );
 }
 
 /** Identifies one version of a file. The result changes when the file is replaced. */
-function versionOf({ location, modifiedTime, sizeBytes }: Found): string {
+function fileVersion({ location, modifiedTime, sizeBytes }: Found): string {
   return [location, modifiedTime, sizeBytes].join();
 }
 

@@ -6,21 +6,13 @@ import { SnapshotStreamError } from '../../storage/errors.js';
 
 /* Encrypts backups in the format of age (https://age-encryption.org/v1). */
 
-/** The keys of `--backup-key-file`. The first one encrypts, and any of them can decrypt. */
-export interface BackupKeys {
-  encrypt(chunks: AsyncIterable<Buffer>): AsyncIterable<Buffer>;
-  /**
-   * @param location the location of the backup, for error messages
-   * @throws ConfigError if no key fits, SnapshotStreamError, or the error of `chunks`
-   */
-  decrypt(chunks: AsyncIterable<Buffer>, location: string): AsyncIterable<Buffer>;
-}
-
 /**
- * Reads a key file in the format of `age-keygen`. Error messages never show its content. @throws
- * ConfigError
+ * Reads `--backup-key-file`, which has the format of `age-keygen`. The first key encrypts, and any
+ * key can decrypt. Error messages never show the content of the file.
+ *
+ * @throws ConfigError
  */
-export async function readBackupKeys(path: string): Promise<BackupKeys> {
+export async function readBackupKeys(path: string) {
   const shown = `--backup-key-file ${path}`;
   const identities = readCredential(path, shown)
     .toString()
@@ -34,55 +26,48 @@ export async function readBackupKeys(path: string): Promise<BackupKeys> {
     );
   }
   return {
-    async *encrypt(chunks) {
+    async *encrypt(chunks: AsyncIterable<Buffer>) {
       const encrypter = new Encrypter();
       encrypter.addRecipient(recipient);
-      yield* buffersOf(await encrypter.encrypt(streamOf(chunks)));
+      yield* toBuffers(await encrypter.encrypt(ReadableStream.from(chunks)));
     },
-    decrypt(chunks, location) {
-      const advice = 'add the key with which it was written';
-      return decrypt(chunks, identities, `${shown} has no key for ${location}; ${advice}`);
+    /**
+     * @param location the location of the backup, for error messages
+     * @throws ConfigError if no key fits, SnapshotStreamError, or the error of `chunks`
+     */
+    async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
+      /**
+       * Collects the errors that do not mean that the backup is damaged. The library has no error
+       * classes, so its own errors cannot be recognized by type.
+       */
+      const failures: Error[] = [];
+      const fail = (error: Error): never => {
+        failures.push(error);
+        throw error;
+      };
+      async function* source(): AsyncIterable<Buffer> {
+        try {
+          yield* chunks;
+        } catch (thrown) {
+          fail(asError(thrown));
+        }
+      }
+      const decrypter = new Decrypter();
+      for (const identity of identities) decrypter.addIdentity(identity);
+      const noKeyText =
+        `${shown} has no key for ${location}; ` + 'add the key with which it was written';
+      decrypter.addIdentity({ unwrapFileKey: () => fail(new ConfigError(noKeyText)) });
+      try {
+        yield* toBuffers(await decrypter.decrypt(ReadableStream.from(source())));
+      } catch (thrown) {
+        const { message } = asError(thrown);
+        throw failures[0] ?? new SnapshotStreamError(`the encrypted backup is damaged: ${message}`);
+      }
     },
   };
 }
 
-async function* decrypt(
-  chunks: AsyncIterable<Buffer>,
-  identities: readonly string[],
-  noKeyText: string,
-): AsyncIterable<Buffer> {
-  /**
-   * Collects the errors that do not mean that the backup is damaged. The library has no error
-   * classes, so its own errors cannot be recognized by type.
-   */
-  const failures: Error[] = [];
-  const fail = (error: Error): never => {
-    failures.push(error);
-    throw error;
-  };
-  async function* source(): AsyncIterable<Buffer> {
-    try {
-      yield* chunks;
-    } catch (thrown) {
-      fail(asError(thrown));
-    }
-  }
-  const decrypter = new Decrypter();
-  for (const identity of identities) decrypter.addIdentity(identity);
-  decrypter.addIdentity({ unwrapFileKey: () => fail(new ConfigError(noKeyText)) });
-  try {
-    yield* buffersOf(await decrypter.decrypt(streamOf(source())));
-  } catch (thrown) {
-    const { message } = asError(thrown);
-    throw failures[0] ?? new SnapshotStreamError(`the encrypted backup is damaged: ${message}`);
-  }
-}
-
-function streamOf(chunks: AsyncIterable<Buffer>): ReadableStream<Uint8Array> {
-  return ReadableStream.from<Uint8Array>(chunks);
-}
-
-async function* buffersOf(stream: ReadableStream<Uint8Array>): AsyncIterable<Buffer> {
+async function* toBuffers(stream: ReadableStream<Uint8Array>): AsyncIterable<Buffer> {
   for await (const { buffer, byteOffset, length } of stream) {
     yield Buffer.from(buffer, byteOffset, length);
   }

@@ -15,7 +15,7 @@ import {
 } from './store.js';
 
 /** The backoff before each retry of a request. S3 expects clients to retry after a 5xx status. */
-const RETRY_PAUSES_MS = [200, 1_000];
+const RETRY_BACKOFFS_MS = [200, 1_000];
 /**
  * The limit on the total size of all pages of a listing. It is enough for the highest
  * --backup-retention.
@@ -207,13 +207,13 @@ export class BackupBucket implements FileStore {
   }
 
   async #send<Result>(name: string, request: Request<Result>, signal = this.signal) {
-    for (const pauseMs of RETRY_PAUSES_MS) {
+    for (const backoffMs of RETRY_BACKOFFS_MS) {
       try {
         return await this.#sendOnce(name, request, signal);
       } catch (thrown) {
         if (!(thrown instanceof BucketError && thrown.isTransient)) throw thrown;
       }
-      await sleep(pauseMs, undefined, { signal });
+      await sleep(backoffMs, undefined, { signal });
     }
     return this.#sendOnce(name, request, signal);
   }

@@ -15,13 +15,6 @@ const ABANDONED_MS = 3_600_000;
 /** A backup would not fit. Nothing was written. */
 class NoRoomError extends RaftkvError {
   readonly code = 'STORAGE_NO_ROOM';
-
-  constructor(path: string, freeBytes: number, wantedBytes: number) {
-    super(
-      `${path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
-        'make room there',
-    );
-  }
 }
 
 /** Backups in a folder, which the first write creates. Methods throw errors of the file system. */
@@ -60,7 +53,12 @@ export class BackupFolder implements FileStore {
     await this.#removeAbandoned(name);
     const wantedBytes = expectedBytes + RESERVE_BYTES;
     const freeBytes = await freeBytesAt(this.path);
-    if (freeBytes < wantedBytes) throw new NoRoomError(this.path, freeBytes, wantedBytes);
+    if (freeBytes < wantedBytes) {
+      throw new NoRoomError(
+        `${this.path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
+          'make room there',
+      );
+    }
     let sizeBytes = 0;
     await replaceFile(this.locationOf(name), async (file, partialPath) => {
       for await (const chunk of chunks) {

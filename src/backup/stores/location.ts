@@ -8,15 +8,15 @@ import { nullIfMissing } from '../../storage/files.js';
 import { checkHash } from '../format/hash.js';
 import { withBackup } from '../format/reader.js';
 import { parseBackupName, scheduledAmong } from '../names.js';
-import type { BackupKeys } from './age.js';
 import { BackupFolder } from './folder.js';
 import type { BackupStore, FileStore, ListedFile } from './store.js';
 
 const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
 /**
- * Opens a folder, or a prefix in a bucket, which is configured by the AWS environment variables.
- * Opening sends no request. The code for S3 and for encryption is loaded only when it is used.
+ * Opens a folder, or a prefix in a bucket, which is configured by the AWS environment variables,
+ * and adds encryption and verification. Opening sends no request. The code for S3 and for
+ * encryption is loaded only when it is used.
  *
  * @param location a path, or an `s3://` URL that ends with a slash
  * @param keyFile the file with the keys that encrypt and decrypt. If null, backups are unencrypted
@@ -31,29 +31,11 @@ export async function openBackupStore(
 ): Promise<BackupStore> {
   const keys = keyFile === null ? null : await (await import('./age.js')).readBackupKeys(keyFile);
   const url = parseS3Url(location);
-  if (url === null) return backupsIn(new BackupFolder(location), keys);
-  const { BackupBucket } = await import('./bucket.js');
-  return backupsIn(new BackupBucket(url.bucket, url.key, signal), keys);
-}
+  const files: FileStore = url
+    ? new (await import('./bucket.js')).BackupBucket(url.bucket, url.key, signal)
+    : new BackupFolder(location);
 
-/**
- * Divides a location into the folder or prefix, and the name of a file in it. The name is null if
- * the location ends with a slash, is a whole bucket, or is a folder.
- *
- * @param missing whether a path that does not exist is treated as a file or as a folder
- */
-export async function splitLocation(location: string, missing: 'file' | 'folder') {
-  const url = parseS3Url(location);
-  const found = url ? null : await stat(location).catch(nullIfMissing);
-  const isFolder =
-    ['/', sep].some((end) => location.endsWith(end)) ||
-    (url ? url.key === '' : (found?.isDirectory() ?? missing === 'folder'));
-  if (isFolder) return { folder: location, name: null };
-  return { folder: `${dirname(location)}/`, name: basename(location) };
-}
-
-/** Adds encryption and verification. */
-function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
+  /** Decrypts the content of a file, if it is encrypted. */
   const open = async (name: string, chunks: AsyncIterable<Buffer>) => {
     const { start, all } = await peek(chunks, AGE_MAGIC.length);
     if (!start.equals(AGE_MAGIC)) return { content: all, isEncrypted: false };
@@ -76,7 +58,13 @@ function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
       await files.read(file, async (stored) => {
         const { content, isEncrypted } = await open(file.name, stored);
         const mayBePlain = keys === null || (file.isNamed && !file.name.endsWith('.age'));
-        if (!isEncrypted && !mayBePlain) throw notEncrypted(location);
+        if (!isEncrypted && !mayBePlain) {
+          throw new ConfigError(
+            `${location} is not encrypted, although --backup-key-file is set; remove it, or if ` +
+              'you trust it, name the file itself instead of its folder, with a name that ends ' +
+              'with .db',
+          );
+        }
         if (files.isLocal && !isEncrypted) path = location;
         else await writeFile(copyPath, content, { mode: 0o600 });
       });
@@ -86,11 +74,20 @@ function backupsIn(files: FileStore, keys: BackupKeys | null): BackupStore {
   };
 }
 
-function notEncrypted(location: string): ConfigError {
-  return new ConfigError(
-    `${location} is not encrypted, although --backup-key-file is set; remove it, or if you trust ` +
-      'it, name the file itself instead of its folder, with a name that ends with .db',
-  );
+/**
+ * Divides a location into the folder or prefix, and the name of a file in it. The name is null if
+ * the location ends with a slash, is a whole bucket, or is a folder.
+ *
+ * @param missing whether a path that does not exist is treated as a file or as a folder
+ */
+export async function splitLocation(location: string, missing: 'file' | 'folder') {
+  const url = parseS3Url(location);
+  const found = url ? null : await stat(location).catch(nullIfMissing);
+  const isFolder =
+    ['/', sep].some((end) => location.endsWith(end)) ||
+    (url ? url.key === '' : (found?.isDirectory() ?? missing === 'folder'));
+  if (isFolder) return { folder: location, name: null };
+  return { folder: `${dirname(location)}/`, name: basename(location) };
 }
 
 /**

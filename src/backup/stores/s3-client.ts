@@ -169,7 +169,10 @@ async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: Abor
   const url = toUrl(request);
   const limitMs = body === undefined ? SILENCE_MS : UPLOAD_SILENCE_MS;
   const silence = new AbortController();
-  const timer = setTimeout(() => silence.abort(new Error(`silence for ${limitMs} ms`)), limitMs);
+  const timer = setTimeout(
+    () => silence.abort(new Error(`no response for ${limitMs} ms`)),
+    limitMs,
+  );
   timer.unref();
   const response = await sendRequest(url, {
     method,
@@ -185,7 +188,7 @@ async function handle(request: SdkRequest, { abortSignal }: { abortSignal?: Abor
     try {
       for await (const chunk of response as AsyncIterable<Buffer>) {
         sizeBytes += chunk.length;
-        if (sizeBytes > limitBytes) throw new Error(`a response above ${limitBytes} bytes`);
+        if (sizeBytes > limitBytes) throw new Error(`the response exceeds ${limitBytes} bytes`);
         timer.refresh();
         yield chunk;
       }

@@ -8,7 +8,7 @@ import {
   AUTHORITY_DAYS,
   authorityFiles,
   exportIssued,
-  type Holder,
+  type CertificateOwner,
   type Issued,
   listIssued,
   readCertificate,
@@ -50,7 +50,7 @@ function checkName(name: string): string {
 }
 
 /** Parses `NAME=HOST,HOST`, or `HOST,HOST` whose first host is also the name. @throws Failure */
-function memberOf(text: string): Holder {
+function memberOf(text: string): CertificateOwner {
   const separator = text.indexOf('=');
   const hosts = text.slice(separator + 1).split(',');
   const wrong = hosts.find((host) => !isHost(host));
@@ -72,16 +72,17 @@ function isHost(text: string): boolean {
   return /^(\*\.)?[\w-]+(\.[\w-]+)*$/.test(text) && !/^[\d.]+$/.test(text);
 }
 
-function clientsOf(text: string): Holder[] {
+function clientsOf(text: string): CertificateOwner[] {
   return text === '' ? [] : text.split(',').map((name) => ({ name: checkName(name), hosts: [] }));
 }
 
-const isMember = ({ hosts }: Holder): boolean => hosts.length > 0;
+const isMember = ({ hosts }: CertificateOwner): boolean => hosts.length > 0;
 /** All pods of the Helm chart share a certificate with a wildcard. */
-const isForPods = ({ hosts }: Holder): boolean => hosts.some((host) => host.startsWith('*.'));
-const isForMachine = (holder: Holder): boolean => isMember(holder) && !isForPods(holder);
+const isForPods = ({ hosts }: CertificateOwner): boolean =>
+  hosts.some((host) => host.startsWith('*.'));
+const isForMachine = (holder: CertificateOwner): boolean => isMember(holder) && !isForPods(holder);
 
-function addressOf({ hosts: [host = ''] }: Holder, port: number): string {
+function addressOf({ hosts: [host = ''] }: CertificateOwner, port: number): string {
   return targetAddress({ host, port });
 }
 
@@ -225,7 +226,7 @@ const renew = defineCommand({
   async run({ args, flags, globals }) {
     const authority = await Authority.open(flags.dir);
     const before = await listIssued(flags.dir);
-    const holderOf = (text: string): Holder => {
+    const holderOf = (text: string): CertificateOwner => {
       if (!text.includes('=')) return find(before, text, flags.dir);
       const member = memberOf(text);
       if (isMember(find(before, member.name, flags.dir))) return member;

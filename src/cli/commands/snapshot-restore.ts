@@ -2,7 +2,7 @@
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
 import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
-import { shortageOf } from '../../backup/format/uploaded.js';
+import { describeShortage } from '../../backup/format/uploaded.js';
 import { nameForSafetyBackup, parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
 import { ClientError } from '../../client/errors.js';
@@ -70,7 +70,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
     const restore = async (path: string): Promise<void> => {
       const backup = await inspect(path, store.locationOf(file.name), options);
       const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
-      const shortage = shortageOf(members, { ...backup, diskBytes }, humanBytes);
+      const shortage = describeShortage(members, { ...backup, diskBytes }, humanBytes);
       if (shortage) throw commandError(`nothing was restored: ${shortage}`);
       await writeOut([await consequencesOf(client, members, backup, saveTo)]);
       if (!options.isConfirmed) await confirm('restore the backup', 'nothing was restored');

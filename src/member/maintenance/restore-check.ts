@@ -1,5 +1,5 @@
 import { MEMBER } from '../../admission/callers.js';
-import { censusOfUpload, shortageOf } from '../../backup/format/uploaded.js';
+import { censusOfUpload, describeShortage } from '../../backup/format/uploaded.js';
 import { loadState } from '../../kv/load.js';
 import { restoreRefused } from '../../kv/restore.js';
 import type { DescribedMember } from '../../rpc/generated/raftkv.status.js';
@@ -23,6 +23,10 @@ export async function requireUploadFits(
   const steps = censusOfUpload(view, upload, maxMemoryBytes);
   const census = await scheduler.finish('reads', MEMBER, steps);
   // Disk space was already checked for each part of the upload.
-  const shortage = shortageOf(members, { ...census, diskBytes: 0 }, (bytes) => `${bytes} bytes`);
+  const shortage = describeShortage(
+    members,
+    { ...census, diskBytes: 0 },
+    (bytes) => `${bytes} bytes`,
+  );
   if (shortage !== null) throw restoreRefused(shortage);
 }

@@ -6,7 +6,7 @@ import { test } from 'node:test';
 import { ConnectionBudget } from '../../../src/admission/connection-budget.js';
 import { MemoryBudget } from '../../../src/admission/memory-budget.js';
 import { listenForHttp } from '../../../src/api/http/listen.js';
-import { ListenError } from '../../../src/net/listen-url.js';
+import { ListenError } from '../../../src/net/urls.js';
 import { WatchService } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { StreamHandler, UnaryHandler, UnaryReply } from '../../../src/rpc/handlers.js';
 import { Status } from '../../../src/rpc/status.js';
@@ -313,7 +313,7 @@ test('the error for a port in use names the URL and a solution', async () => {
     'the port is in use (EADDRINUSE); stop the process that holds it or choose another port';
   await assert.rejects(
     serve({ listenUrls: ['http://127.0.0.1:0', url] }),
-    new ListenError(`cannot listen on ${url}: ${solution}`),
+    new ListenError(url, solution),
   );
 });
 

@@ -142,7 +142,7 @@ test('rejects clients without a certificate, with an expired one, or with one of
   const expired = { ca: read(authority.ca), cert: read(old.cert), key: read(old.key) };
   assert.match(await ask(port, expired), CLOSED);
   assert.deepEqual(reasons(lines), [
-    'no certificate was shown',
+    'it presented no certificate',
     'its certificate is signed by an unknown authority',
     'its certificate has expired',
   ]);
@@ -153,7 +153,7 @@ test("raftkv's client does not use an expired certificate file", async () => {
   const old = authority.issue('old-file', { until: Date.now() - 60_000 });
   assert.match(
     await ask(port, { ...trusting, certFile: old.cert, keyFile: old.key }),
-    /has expired, at /,
+    /expired at /,
   );
 });
 
@@ -169,7 +169,7 @@ test('rejects revoked certificates from the next connection on, with revocation 
   assert.match(await ask(port, asAlice), CLOSED);
   const [revoked, unreadable] = reasons(lines);
   assert.match(String(revoked), /^certificate serial [0-9A-F]+ revoked$/);
-  assert.match(String(unreadable), /^--client-crl-file .*clients\.crl is no revocation list/);
+  assert.match(String(unreadable), /^--client-crl-file .*clients\.crl is not a revocation list/);
 });
 
 test('the client rejects a server with an untrusted certificate or one for another host', async () => {
@@ -314,7 +314,7 @@ test('accepts only client certificates for allowed hosts', async () => {
   const good = authority.issue('good', { hosts: ['good.example'] });
   assert.equal(await ask(port, { ...trusting, certFile: good.cert, keyFile: good.key }), '3.7.1');
   assert.match(await ask(port, asAlice), CLOSED);
-  assert.deepEqual(reasons(lines), ['its certificate (alice) is none of those allowed']);
+  assert.deepEqual(reasons(lines), ['its certificate (alice) is not an allowed one']);
 });
 
 test('uses a renewed certificate without a restart, once certificate and key match', async () => {
@@ -347,11 +347,11 @@ test('the error for an unusable file names the option and the file', async () =>
       { ...server, key: other.key },
       /^--key-file .*other\.key is not the key of --cert-file .*server\.crt; give both/,
     ],
-    [{ ...server, cert: server.key }, /^--cert-file .*server\.key holds no certificate, as PEM$/],
-    [{ ...server, key: server.cert }, /^--key-file .*server\.crt holds no private key, as PEM$/],
+    [{ ...server, cert: server.key }, /^--cert-file .*server\.key contains no PEM certificate$/],
+    [{ ...server, key: server.cert }, /^--key-file .*server\.crt contains no PEM private key$/],
     [
       authority.issue('over', { until: Date.now() - 60_000 }),
-      /^--cert-file .*over\.crt has expired, at .*; renew it$/,
+      /^--cert-file .*over\.crt expired at .*; renew it$/,
     ],
   ];
   for (const [pair, expected] of cases) {
@@ -362,7 +362,7 @@ test('the error for an unusable file names the option and the file', async () =>
   }
   await assert.rejects(
     secured({ crl: server.cert }),
-    /^TlsFileError: --client-crl-file .* is no revocation list/,
+    /^TlsFileError: --client-crl-file .* is not a revocation list/,
   );
 });
 

@@ -1,6 +1,6 @@
 import type { EtcdBackup } from '../../../src/backup/format/reader.js';
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
-import { NOTHING, offerOf } from '../../../src/backup/restore/listing.js';
+import { NOTHING, buildOffer } from '../../../src/backup/restore/listing.js';
 import { type ClusterMember, restoreMember } from '../../../src/backup/restore/new-member.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';
@@ -31,7 +31,7 @@ export interface RestorerParts {
 
 /** The backups of one process. A model of src/backup/restore/source.ts. */
 export class SimRestorer implements Restorer {
-  offer: RestoreOffer = offerOf({ ...NOTHING, problem: 'not read yet', isUnknown: true });
+  offer: RestoreOffer = buildOffer({ ...NOTHING, problem: 'not read yet', isUnknown: true });
 
   constructor(
     private backups: readonly Backup[],
@@ -41,7 +41,7 @@ export class SimRestorer implements Restorer {
   async refresh(): Promise<void> {
     if (this.offer.isUnknown) await this.parts.read();
     const locations = this.backups.map(({ revision }) => `n1-20260102T120000Z-c7-r${revision}.db`);
-    this.offer = offerOf({ ...NOTHING, locations });
+    this.offer = buildOffer({ ...NOTHING, locations });
   }
 
   async restore(cluster: ClusterMember): Promise<boolean> {

@@ -36,3 +36,6 @@ test('the simulator detects old members that go on after a repair', async () => 
 
 test('a repaired static member starts although a peer has missed its first start', () =>
   runRepairSeed({ seed: 194 }));
+
+test('a repaired member with damaged data keeps them while only its former cluster has a leader', () =>
+  runRepairSeed({ seed: 347 }));

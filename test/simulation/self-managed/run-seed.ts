@@ -121,7 +121,15 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
   // A cluster with one member takes its option for that of all.
   const isAskedFor =
     askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
-  if (!isAskedFor) return `the cluster wants ${wanted} voters, and nobody has asked for that`;
+  // If the options differ when a cluster records its first setting, it keeps its present number of
+  // voters. That number is too low if initial members were lost before they had started.
+  const isKept =
+    misconfigured !== null &&
+    wanted !== misconfigured.voters &&
+    wanted === settings?.agreedVotersOption &&
+    wanted < profile.voters;
+  if (!isAskedFor && !isKept)
+    return `the cluster wants ${wanted} voters, and nobody has asked for that`;
   if (outgoingVoters) return 'a change is under way';
   const running = replicas.filter(({ process }) => process?.member && voters.includes(process.id));
   const possible = Math.min(wanted, replicas.length - 1 + (replicas.length % 2));

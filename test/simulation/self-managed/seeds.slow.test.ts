@@ -29,3 +29,6 @@ test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async
     [],
   );
 });
+
+test('a new cluster that has lost voters keeps their number while the options differ', () =>
+  runSelfManagedSeed({ seed: 397 }));

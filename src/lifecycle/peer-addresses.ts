@@ -1,0 +1,110 @@
+import { asError } from '../lib/errors.js';
+import { formatId } from '../lib/ids.js';
+import type { LimitedLog, Logger } from '../lib/logger.js';
+import type { Member } from '../member/member.js';
+import type { PeerAddress } from '../raft/ports.js';
+import type { Stay } from './decision.js';
+import { hasMoved } from './member-rules.js';
+import { allUrls } from './survey.js';
+
+/**
+ * The addresses at which a member calls its peers, and the rules that keep a clone away from the
+ * cluster of its original.
+ *
+ * A replica uses the addresses that discovery shows until it has a leader and the member list has
+ * its present URLs. So of any two members, either one finds the other by discovery, or both are in
+ * the list. A connection in one direction is enough.
+ *
+ * A replica that starts at a new address may be a clone. All its peers are then unconfirmed, and it
+ * calls only those that discovery shows. This ends when discovery shows a peer at its listed
+ * address, or when the member list has new addresses for all of them.
+ */
+export class PeerAddresses {
+  /** The peers in the member list, and in the log. */
+  listed: readonly PeerAddress[];
+  /** The peers as they were listed at the start. Empty unless this member may be a clone. */
+  unconfirmed: readonly PeerAddress[];
+  /** The peers that surveys have found. Their URLs replace the listed ones. */
+  readonly #found = new Map<bigint, PeerAddress>();
+
+  /** @param own where this member can be reached now. Null if it is static, and so never moves */
+  constructor(
+    private readonly member: Member,
+    private readonly own: PeerAddress | null,
+    private readonly onChange: (peers: readonly PeerAddress[]) => void,
+  ) {
+    this.listed = member.peerAddresses();
+    this.unconfirmed = this.hasMoved ? this.listed : [];
+  }
+
+  /** Whether the member list has other URLs for this member than those at which it runs. */
+  get hasMoved(): boolean {
+    return this.own !== null && hasMoved(this.own, this.member.peersAndSelf());
+  }
+
+  /** The URLs in the member list, unless this member may be a clone. */
+  get confirmedUrls(): string[] {
+    return this.#mayBeClone ? [] : allUrls(this.member.peersAndSelf());
+  }
+
+  /** All peers, with the URLs at which this member may call them. */
+  get current(): PeerAddress[] {
+    const missing = this.#missing.map((id) => ({ id, peerURLs: [] }));
+    const all = [...this.listed, ...missing, ...this.#found.values()];
+    return [...new Map(all.map((peer) => [peer.id, peer])).values()];
+  }
+
+  get #mayBeClone(): boolean {
+    return this.unconfirmed.length > 0;
+  }
+
+  /** The peers that a possible clone has not discovered yet. It does not call them. */
+  get #missing(): bigint[] {
+    const listed = this.#mayBeClone ? this.listed.map(({ id }) => id) : [];
+    return listed.filter((id) => !this.#found.has(id) && !this.member.removedIds.has(id));
+  }
+
+  /** Returns to the URLs in the member list. Call it when the member has a leader and is listed. */
+  useMemberList(): void {
+    const { member, listed, unconfirmed } = this;
+    const hasList = member.members().some(({ id }) => id === member.memberId);
+    if (!hasList || this.#found.size + unconfirmed.length === 0) return;
+    // A URL that has not changed since the start may lead to the original of a cloned peer.
+    const isStillListed = (peer: PeerAddress) =>
+      listed.some(({ id }) => id === peer.id) && !hasMoved(peer, listed);
+    if (unconfirmed.some(isStillListed)) return;
+    this.#found.clear();
+    this.unconfirmed = [];
+    this.onChange(this.current);
+  }
+
+  /** Connects to the peers that a survey has found, and records a new address of this member. */
+  async reconnect({ peers, isConfirmed }: Stay, logger: Logger, log: LimitedLog): Promise<void> {
+    const { member, own } = this;
+    if (own === null) return;
+    for (const peer of peers) this.#found.set(peer.id, peer);
+    if (isConfirmed) this.unconfirmed = [];
+    this.onChange(this.current);
+    const missing = this.#missing.map(formatId);
+    if (missing.length > 0) {
+      // The old address stays in the member list for now, so that the member still treats its peers
+      // as unconfirmed after a restart.
+      const text = 'this member has a new address, and --join does not show all of its peers';
+      return log.warn('moved', { missing }, text);
+    }
+    if (!this.hasMoved || member.consensus.leaderId === null) return;
+    const { peerURLs } = own;
+    try {
+      // Its own address comes last, because after a restart it would use all listed URLs.
+      for (const peer of this.#mayBeClone ? this.#found.values() : []) {
+        if (!hasMoved(peer, member.peersAndSelf())) continue;
+        await member.membership.change({ kind: 'update', ...peer });
+      }
+      await member.membership.change({ kind: 'update', ...own });
+      logger.info({ peerURLs }, 'changed the peer URLs of this member');
+    } catch (thrown) {
+      const fields = { peerURLs, reason: asError(thrown).message };
+      log.warn('update', fields, 'failed to change the peer URLs of this member');
+    }
+  }
+}

@@ -1,0 +1,71 @@
+import { formatId } from '../lib/ids.js';
+import type { LimitedLog } from '../lib/logger.js';
+import type { Member } from '../member/member.js';
+import type { Stay } from './decision.js';
+
+const MAX_REPORTED_GAPS = 8;
+
+/** Reports the problems that surveys find, in the log and in the status of the member. */
+export class SurveyReport {
+  /** Whether the last routine survey had no gaps, and nothing that the next one must confirm. */
+  isCalm = false;
+  /* The problems of the last routine survey. */
+  #hadGaps = false;
+  #undiscovered: readonly bigint[] = [];
+
+  constructor(
+    private readonly member: Member,
+    private readonly log: LimitedLog,
+  ) {}
+
+  onSurvey({ outdatedRepair, otherLeader, removalKnownBy }: Stay): void {
+    const { member, log } = this;
+    if (outdatedRepair) {
+      const remedy = 'see docs/how-to/runbooks.md, "A repair with outdated users"';
+      log.error(
+        'outdated repair',
+        { url: outdatedRepair.url, remedy },
+        'ignoring a repair by a member that had missed changes of users and roles',
+      );
+    }
+    if (otherLeader) {
+      log.error(
+        'other cluster',
+        { url: otherLeader.url, clusterId: formatId(member.clusterId) },
+        'the cluster of this member has no majority, and a replica belongs to another one. ' +
+          'To join that one, restart this member with an empty data directory',
+      );
+    }
+    member.reportRemoval(removalKnownBy);
+  }
+
+  /**
+   * Each member reports the problems with its own `--join`, which matter only at the next
+   * bootstrap. The leader reports a split brain. Both clusters keep running, because only an
+   * operator can choose one.
+   */
+  onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
+    const { member, log } = this;
+    // A problem is reported only if two surveys find it, because a replica may just be starting.
+    member.reportDiscoveryGaps(this.#hadGaps ? gaps.slice(0, MAX_REPORTED_GAPS) : []);
+    this.#hadGaps = gaps.length > 0;
+    // A member that did not answer may be one of the gaps.
+    const absent = this.#hadGaps ? [] : undiscovered;
+    const lacking = absent.filter((id) => this.#undiscovered.includes(id));
+    this.#undiscovered = absent;
+    member.reportUndiscovered(lacking);
+    this.isCalm = !this.#hadGaps && lacking.length === undiscovered.length;
+    if (lacking.length > 0) {
+      const fields = { members: lacking.map(formatId) };
+      log.warn('undiscovered', fields, '--join does not show all members; add them to it');
+    }
+    if (!member.isLeader) return;
+    member.reportSecondCluster(secondCluster?.url ?? '');
+    if (secondCluster === undefined) return;
+    log.error(
+      'second cluster',
+      { url: secondCluster.url, otherClusterId: formatId(secondCluster.cluster.clusterId) },
+      'discovery shows a second cluster; see docs/how-to/self-managed.md, "A second cluster"',
+    );
+  }
+}

@@ -1,0 +1,30 @@
+import { RaftkvError } from '../lib/errors.js';
+
+/** Listening on an address failed. The message is one line for the operator, with a solution. */
+export class ListenError extends RaftkvError {
+  readonly code = 'LISTEN_FAILED';
+
+  constructor(url: string, reason: string, options?: ErrorOptions) {
+    super(`cannot listen on ${url}: ${reason}`, options);
+  }
+}
+
+const HOST_URL = /^https?:\/\/((\[[0-9a-z:.%]+\]|[^:/?#[\]@\s]+):(\d{1,5}))\/?$/i;
+
+/**
+ * Parses `http://host:port`, `unix://path`, or one of them with TLS. Null if the URL is invalid.
+ * The host of a Unix socket is localhost, so its certificate must be valid for that name.
+ */
+export function parseEndpoint(url: string) {
+  const path = /^unixs?:\/\/(.+)$/i.exec(url)?.[1];
+  if (path !== undefined) return { path, authority: 'localhost', host: 'localhost', port: 0 };
+  const [, authority, host = '', digits] = HOST_URL.exec(url) ?? [];
+  const port = Number(digits);
+  if (authority === undefined || port > 65_535) return null;
+  return { path, authority, host: host.replace(/^\[|\]$/g, ''), port };
+}
+
+/** Whether connections to the URL use TLS. */
+export function isSecureUrl(url: string): boolean {
+  return /^(https|unixs):/i.test(url);
+}
