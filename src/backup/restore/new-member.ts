@@ -75,7 +75,7 @@ async function fill(
   const records = members.map((member): KvWrite => {
     return { table: 'member', key: encodeMemberKey(member.id), value: encodeMemberRecord(member) };
   });
-  const revision = backup.revision + bumpRevision;
+  const revision = backup.state().revision + bumpRevision;
   // The origin is the same for all members that are restored from the same data.
   const origin = BigInt.asUintN(64, (BigInt(revision) << 32n) | BigInt(checksum));
   const cause = { kind: 'restore', origin, from: restoredFrom } as const;
