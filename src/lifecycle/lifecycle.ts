@@ -102,7 +102,7 @@ export class Lifecycle<Served> {
    */
   static async start<Served>(
     ports: LifecyclePorts<Served>,
-    signal = new AbortController().signal,
+    signal: AbortSignal = new AbortController().signal,
   ): Promise<Lifecycle<Served>> {
     const lifecycle = new Lifecycle(ports);
     const repair = ports.settings.forceNewCluster ? 'flag' : null;
