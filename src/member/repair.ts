@@ -21,6 +21,8 @@ export class RestartForRepair extends MemberError {
 export class Repair {
   /** A peer that answers and says that this member was removed. Repairs are refused meanwhile. */
   removalKnownBy: bigint | undefined;
+  /** Whether `restart` was called. */
+  isAccepted = false;
   /** The clock reading (ms) at which each peer last announced a repair. */
   readonly #announcedAt = new Map<bigint, number>();
 
@@ -86,6 +88,7 @@ export class Repair {
 
   /** Stops the member. Its server starts it again, as the only member of a new cluster. */
   restart(): void {
+    this.isAccepted = true;
     const { clock, heartbeatIntervalMs } = this.context;
     this.node.halt();
     // `leave` disconnects the clients. The caller must first get its response.

@@ -46,11 +46,10 @@ export async function restoreMember(
 ): Promise<void> {
   const { memberId, clusterId, members } = options;
   const voters = members.map(({ id }) => id).sort((a, b) => (a < b ? -1 : 1));
-  const snapshot = { ...FIRST_ENTRY, configuration: { voters, learners: [] } };
   await createMemberStore(disk, {
     memberId,
     clusterId,
-    snapshot,
+    snapshot: { ...FIRST_ENTRY, configuration: { voters, learners: [] } },
     knownMembers: members,
     isRestored: options.isManual === true,
     fill: (kv) => fill(kv, backup, options),
