@@ -1,7 +1,7 @@
 import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import type { BackupStore, ListedFile, StoredFile } from '../backup/stores/store.js';
+import type { BackupStore, ListedFile } from '../backup/stores/store.js';
 import { backupLocation } from '../config/option.js';
 import { parseS3Url } from '../config/urls.js';
 import { commandError, ExitCode } from './failure.js';
@@ -10,7 +10,7 @@ import { interruption } from './processes.js';
 
 /* What the snapshot commands share. The code for backups is loaded only when one of them runs. */
 
-export const keyFile = value('path to the key of encrypted backups, as age-keygen writes it');
+export const keyFile = value('path to the key for encrypted backups, created by age-keygen');
 
 /** For commands that read a backup. When run in a member's environment, they use its key. */
 export const keyFileOrVariable = parsed(
@@ -32,10 +32,10 @@ export async function openLocation(location: string, keyPath: string, signal: Ab
  * Lists scheduled backups and other backup files. `isNewest` marks the backup that a restore would
  * use, or the candidates among which an operator would have to choose.
  */
-export async function backupsOf(store: BackupStore) {
+export async function listBackups(store: BackupStore) {
   const { candidatesAmong, isBackupName, parseBackupName } = await import('../backup/names.js');
   const { newestAmong } = await import('../backup/restore/offers.js');
-  const files = (await filesOf(store)).filter(({ name }) => isBackupName(name));
+  const files = (await listFiles(store)).filter(({ name }) => isBackupName(name));
   const newest = new Set(newestAmong(candidatesAmong(files).map(({ name }) => name)));
   return files.map((file) => ({
     ...file,
@@ -44,7 +44,7 @@ export async function backupsOf(store: BackupStore) {
   }));
 }
 
-async function filesOf(store: BackupStore): Promise<StoredFile[]> {
+async function listFiles(store: BackupStore) {
   const files = await store.list();
   if (files === null) throw commandError(`${store.locationOf('')} does not exist`);
   return files;
@@ -57,17 +57,17 @@ async function filesOf(store: BackupStore): Promise<StoredFile[]> {
 export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
   const location = store.locationOf(name ?? '');
   if (name === null) {
-    const [newest, other] = (await backupsOf(store)).filter(({ isNewest }) => isNewest);
+    const [newest, other] = (await listBackups(store)).filter(({ isNewest }) => isNewest);
     if (newest === undefined) throw commandError(`${location} has no backup`);
     if (other === undefined) return newest;
     throw commandError(
-      `cannot tell whether ${newest.name} or ${other.name} has the data that count; ` +
-        `name a file of \`raftkv snapshot list ${location}\``,
+      `cannot tell whether ${newest.name} or ${other.name} is the backup to restore; ` +
+        `choose a file from \`raftkv snapshot list ${location}\``,
     );
   }
   // For a local folder the size is not needed, and we may lack permission to list it.
   if (!parseS3Url(location)) return { name, sizeBytes: 0, isNamed: true };
-  const found = (await filesOf(store)).find((file) => file.name === name);
+  const found = (await listFiles(store)).find((file) => file.name === name);
   if (found) return { ...found, isNamed: true };
   throw commandError(`${location} does not exist; end the URL with a slash if it is a prefix`);
 }

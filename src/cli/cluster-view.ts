@@ -1,16 +1,15 @@
 /* Asks a cluster for its members and its verdict, for `status`, `doctor` and `member replace`. */
+import { text as readText } from 'node:stream/consumers';
+import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
-import type { RemoteClient } from '../client/remote-client.js';
-import type { Answer } from '../client/types.js';
+import { sourceOf } from '../client/tls-options.js';
+import type { CallOptions } from '../client/types.js';
 import { asError } from '../lib/errors.js';
+import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { remedyFor } from '../member/status/findings.js';
 import { judge, notAnswering, notStoring, type Verdict } from '../member/status/verdict.js';
-import {
-  ClusterService,
-  MaintenanceService,
-  type StatusResponse,
-} from '../rpc/generated/etcdserverpb.js';
+import { ClusterService, MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import {
   ClusterStatusService,
   type DescribedMember,
@@ -18,9 +17,8 @@ import {
   type MissingVotersResponse,
 } from '../rpc/generated/raftkv.status.js';
 import type { Globals } from './command.js';
-import { withClient, withEndpoint } from './connect.js';
+import { askEach, hasCode, onlyAt, send, withClient } from './connect.js';
 import { ExitCode, Failure } from './failure.js';
-import { askWhyWaiting, lacksGrpc, WaitingError } from './waiting.js';
 
 export interface MemberView extends DescribedMember {
   /** Its first client URL. Empty when it has not started yet, or serves no clients. */
@@ -31,73 +29,86 @@ export interface MemberView extends DescribedMember {
   readonly error: string;
 }
 
-interface Description extends MembersResponse {
-  readonly clusterId: bigint;
-  /** The member that was asked. */
-  readonly memberId: bigint;
-  readonly verdict: Verdict;
-}
-
-export interface ClusterReport extends Description {
-  /** Sorted by name. */
-  readonly members: readonly MemberView[];
-}
+export type ClusterReport = Awaited<ReturnType<typeof viewCluster>>;
 
 /**
  * Asks one of the endpoints about all members, because their client URLs may be unreachable from
- * here. The members that do not respond to that endpoint are asked directly, to find out why.
+ * here. The result lists them by name. The members that do not respond to that endpoint are asked directly, to find out why.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */
-export async function viewCluster(globals: Globals): Promise<ClusterReport> {
-  const describe = (client: RemoteClient) => describeCluster(client, globals);
-  const first = await withClient(globals, describe).catch(async (thrown: unknown) => {
-    const failure = lacksGrpc(thrown) ? waitingFailure(globals) : loginFailure(globals, thrown);
-    throw (await failure) ?? thrown;
+export async function viewCluster(globals: Globals) {
+  const first = await describeCluster(globals, globals).catch(async (thrown: unknown) => {
+    await (lacksGrpc(thrown) ? throwIfWaiting(globals) : throwIfLoginLacksQuorum(globals, thrown));
+    throw thrown;
   });
   const silent = first.members.filter(({ status }) => status === undefined);
-  const endpoints = silent.flatMap(({ clientUrls }) => clientUrls.slice(0, 1));
-  const answers = await askEndpoints(
+  const urls = silent.flatMap(({ clientUrls }) => clientUrls.slice(0, 1));
+  const { answers, failures } = await askForStatus(
     globals,
-    silent.length === 0 ? [] : [...endpoints, ...globals.endpoints],
+    silent.length === 0 ? [] : [...urls, ...globals.endpoints],
   );
+  const ours = answers.filter(({ answer }) => answer.header.clusterId === first.clusterId);
+
   // The member that was asked may be the one that is cut off.
-  const led = [...answers].find(
-    ([, answer]) => isOfCluster(answer, first.clusterId) && answer.leader !== 0n,
-  );
-  const isCutOff = led !== undefined && first.verdict.state === 'leaderless';
-  const described = isCutOff ? await withEndpoint(globals, led[0], describe) : first;
-  if (isCutOff && !described.members.some(({ id }) => id === first.memberId)) {
+  const withLeader =
+    first.verdict.state === 'leaderless' && ours.find(({ answer }) => answer.leader !== 0n);
+  const described = withLeader
+    ? await describeCluster(onlyAt(globals, withLeader.endpoint), globals)
+    : first;
+  if (withLeader && !described.members.some(({ id }) => id === first.memberId)) {
     throw new Failure(
       ExitCode.unhealthy,
-      `member ${formatId(first.memberId)} answers without a leader, and the cluster at ${led[0]} ` +
-        'does not list it; it was removed, or is a copy, so stop it or use another endpoint',
+      `member ${formatId(first.memberId)} answers without a leader, and the cluster at ` +
+        `${withLeader.endpoint} does not list it; it was removed, or is a copy, ` +
+        'so stop it or use another endpoint',
     );
   }
-  const members = described.members.map((member) => viewMember(member, first.clusterId, answers));
+
+  const members = described.members.map((member): MemberView => {
+    const [endpoint = ''] = member.clientUrls;
+    if (member.status) return { ...member, endpoint, isRunning: true, error: '' };
+    const error = member.name === '' ? 'has not started' : 'does not answer its peers';
+    if (ours.some(({ answer }) => answer.header.memberId === member.id)) {
+      return { ...member, endpoint, isRunning: true, error };
+    }
+    const failure = failures.find((one) => one.endpoint === endpoint)?.error.message;
+    // For example a member that was started with an empty data directory.
+    const isForeign = answers.some((one) => one.endpoint === endpoint && !ours.includes(one));
+    const reason = isForeign ? 'a member of another cluster answers' : (failure ?? error);
+    return { ...member, endpoint, isRunning: false, error: reason };
+  });
   return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
-async function describeCluster(client: RemoteClient, globals: Globals): Promise<Description> {
-  const { clusterId, memberId } = (await client.call(MaintenanceService.Status, {})).header;
-  const response = await client.call(ClusterStatusService.Members, {}).catch((thrown: unknown) => {
-    if (!(thrown instanceof ClientError)) throw thrown;
-    return askEachMember(client, globals);
+/** @param asked the options with the endpoints of which one describes the cluster */
+function describeCluster(asked: Globals, globals: Globals) {
+  return withClient(asked, async (client) => {
+    const { clusterId, memberId } = (await client.call(MaintenanceService.Status, {})).header;
+    const response = await client
+      .call(ClusterStatusService.Members, {})
+      .catch((thrown: unknown) => {
+        if (!(thrown instanceof ClientError)) throw thrown;
+        return askEachMember(client, globals);
+      });
+    // Members of 0.3.0 and of etcd send no verdict, so the same rules run here.
+    const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
+    return { ...response, clusterId, memberId, verdict: verdict as Verdict };
   });
-  // Members of 0.3.0 and of etcd send no verdict, so the same rules run here.
-  const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
-  return { ...response, clusterId, memberId, verdict: verdict as Verdict };
 }
 
 /**
  * The fallback for etcd, and for a member whose peer timeout is longer than this command's timeout.
  */
-async function askEachMember(client: RemoteClient, globals: Globals): Promise<MembersResponse> {
+async function askEachMember(client: Client, globals: Globals): Promise<MembersResponse> {
   const listed = await client.call(ClusterService.MemberList, {}, { requireLeader: false });
   const urls = listed.members.flatMap(({ clientURLs }) => clientURLs);
-  const answers = await askEndpoints(globals, [...urls, ...globals.endpoints]);
+  const { answers } = await askForStatus(globals, [...urls, ...globals.endpoints]);
   const members = listed.members.map(({ ID: id, name, peerURLs, clientURLs, isLearner }) => {
-    const answer = findAnswer(answers, listed.header.clusterId, id);
+    // Answers are matched to members by ID, regardless of which endpoint they came from.
+    const answer = answers
+      .map((one) => one.answer)
+      .find(({ header }) => header.clusterId === listed.header.clusterId && header.memberId === id);
     const status = answer && {
       version: answer.raftkvVersion || `etcd ${answer.version}`,
       leaderId: answer.leader,
@@ -111,82 +122,70 @@ async function askEachMember(client: RemoteClient, globals: Globals): Promise<Me
   return MembersResponse.decode(MembersResponse.encode({ members }));
 }
 
-/** For each endpoint, the status of the member that answers there, or the error. */
-export type Answers = ReadonlyMap<string, Answer<StatusResponse> | Error>;
-
-export async function askEndpoints(
+/** Asks each endpoint for its status. The error of a replica that is waiting to join says why. */
+export function askForStatus(
   globals: Globals,
-  endpoints: readonly string[],
-): Promise<Answers> {
-  const answers = [...new Set(endpoints)].map(async (endpoint) => {
-    const answer = await withEndpoint(globals, endpoint, (client) =>
-      client.call(MaintenanceService.Status, {}),
-    ).catch(async (thrown: unknown) => {
-      return (lacksGrpc(thrown) && (await askWhyWaiting(globals, endpoint))) || asError(thrown);
-    });
-    return [endpoint, answer] as const;
+  endpoints = globals.endpoints,
+  options?: CallOptions,
+) {
+  return askEach([...new Set(endpoints)], async (endpoint) => {
+    try {
+      return await send(onlyAt(globals, endpoint), MaintenanceService.Status, {}, options);
+    } catch (thrown) {
+      // If /readyz fails too, the error of the call is the more useful one.
+      const reason = lacksGrpc(thrown) ? await readReadyz(globals, endpoint).catch(() => '') : '';
+      if (!reason.startsWith('waiting to join a cluster: ')) throw thrown;
+      throw new WaitingError(ExitCode.unhealthy, reason.trim());
+    }
   });
-  return new Map(await Promise.all(answers));
 }
 
-function isOfCluster(
-  answer: Answer<StatusResponse> | Error,
-  clusterId: bigint,
-): answer is Answer<StatusResponse> {
-  return !(answer instanceof Error) && answer.header.clusterId === clusterId;
+/** The process at an endpoint is not a member yet. The message says why. */
+export class WaitingError extends Failure {}
+
+/** Whether a call failed in the way that calls to a replica that is waiting to join do. */
+function lacksGrpc(thrown: unknown): boolean {
+  return asError(thrown).message.includes('no gRPC is spoken there');
 }
 
-/** Matches an answer to a member by its ID, regardless of which endpoint it came from. */
-function findAnswer(answers: Answers, clusterId: bigint, id: bigint) {
-  return [...answers.values()]
-    .filter((answer) => isOfCluster(answer, clusterId))
-    .find(({ header }) => header.memberId === id);
+async function readReadyz({ tls, dialTimeoutMs }: Globals, endpoint: string): Promise<string> {
+  const origin = endpoint.includes('://') ? endpoint : `${tls ? 'https' : 'http'}://${endpoint}`;
+  const response = await sendRequest(new URL('/readyz', origin), {
+    secureContext: (await sourceOf(tls ?? {}).current()).context,
+    rejectUnauthorized: !tls?.insecureSkipVerify,
+    signal: AbortSignal.timeout(dialTimeoutMs),
+  });
+  return readText(response);
 }
 
-function viewMember(member: DescribedMember, clusterId: bigint, answers: Answers): MemberView {
-  const [endpoint = ''] = member.clientUrls;
-  if (member.status) return { ...member, endpoint, isRunning: true, error: '' };
-  const isRunning = findAnswer(answers, clusterId, member.id) !== undefined;
-  const answer = isRunning ? undefined : answers.get(endpoint);
-  let error = member.name === '' ? 'has not started' : 'does not answer its peers';
-  if (answer instanceof Error) error = answer.message;
-  // For example a member that was started with an empty data directory.
-  else if (answer && !isOfCluster(answer, clusterId)) error = 'a member of another cluster answers';
-  return { ...member, endpoint, isRunning, error };
-}
-
-/**
- * Returns a failure that says why endpoints are waiting to join a cluster, or null if none is
- * waiting.
- */
-async function waitingFailure(globals: Globals): Promise<Failure | null> {
-  const lines = [...(await askEndpoints(globals, globals.endpoints))].flatMap(([url, answer]) =>
-    answer instanceof WaitingError ? `${url} is ${answer.message}` : [],
-  );
-  return lines.length === 0 ? null : new Failure(ExitCode.unhealthy, lines.join('\n'));
+/** @throws Failure that says why endpoints are waiting to join a cluster, if any is */
+async function throwIfWaiting(globals: Globals): Promise<void> {
+  const lines = (await askForStatus(globals)).failures
+    .filter(({ error }) => error instanceof WaitingError)
+    .map(({ endpoint, error }) => `${endpoint} is ${error.message}`);
+  if (lines.length > 0) throw new Failure(ExitCode.unhealthy, lines.join('\n'));
 }
 
 /**
  * Explains a failed login. A login needs a cluster that can commit, but MissingVoters needs no
- * login, so the error can still name the missing voters. Returns null if the call failed for
+ * login, so the error can still name the missing voters. Does nothing if the call failed for
  * another reason.
  */
-async function loginFailure(globals: Globals, thrown: unknown): Promise<Failure | null> {
+async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promise<void> {
   const isLeaderless = hasReason(thrown, 'NO_LEADER');
-  const hasTimedOut =
-    thrown instanceof ClientError && ['CLIENT_TIMEOUT', 'CLIENT_UNAVAILABLE'].includes(thrown.code);
-  if (!isLeaderless && !(hasTimedOut && globals.auth)) return null;
+  const hasTimedOut = globals.auth && hasCode(thrown, 'CLIENT_TIMEOUT', 'CLIENT_UNAVAILABLE');
+  if (!isLeaderless && !hasTimedOut) return;
   const { names, hasLeader } = await withClient({ ...globals, auth: undefined }, missingVoters);
   if (hasLeader) {
-    return new Failure(
+    throw new Failure(
       ExitCode.unhealthy,
       `cluster cannot commit; ${notStoring(names)}. ` +
         `A login is a write, so there are no details; ${remedyFor('STALLED')}`,
     );
   }
-  if (!isLeaderless) return null;
+  if (!isLeaderless) return;
   const missing = names.length === 0 ? '' : `; ${notAnswering(names)}`;
-  return new Failure(
+  throw new Failure(
     ExitCode.unhealthy,
     `cluster without a leader${missing}. ` +
       `A login needs a leader, so there are no details; ${remedyFor('NO_MAJORITY')}`,
@@ -194,7 +193,7 @@ async function loginFailure(globals: Globals, thrown: unknown): Promise<Failure 
 }
 
 /** Returns no names if the call fails, as it does on etcd. */
-export function missingVoters(client: RemoteClient): Promise<MissingVotersResponse> {
+export function missingVoters(client: Client): Promise<MissingVotersResponse> {
   return client.call(ClusterStatusService.MissingVoters, {}).catch((thrown: unknown) => {
     if (thrown instanceof ClientError) return { names: [], hasLeader: false };
     throw thrown;

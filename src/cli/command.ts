@@ -21,6 +21,8 @@ export interface Declaration<Declared extends Flags> {
   readonly maxOwnArgs?: number;
   /** The command also accepts the flags of `raftkv server`. */
   readonly hasServerFlags?: true;
+  /** What to do if no endpoint answers, where the usual advice would mislead. */
+  readonly unreachableAdvice?: string;
 }
 
 /** The flags of a command that declares none. */
@@ -39,6 +41,8 @@ interface Definition<Declared extends Flags> extends Declaration<Declared> {
 
 /** A command of `raftkv`, as `defineCommand` returns it. */
 export interface Command extends Declaration<Flags> {
+  /** The usage without the arguments, such as `lease revoke`. */
+  readonly name: string;
   /** Converts the flags and runs the command. Returns an exit code, if it is not 0. */
   execute(line: CommandLine, globals: Globals): Promise<number | void>;
 }
@@ -50,6 +54,7 @@ export function defineCommand<Declared extends Flags = NoFlags>(
   const declared = definition.flags ?? ({} as Declared);
   return {
     ...definition,
+    name: definition.usage.replace(/ [<[].*/, ''),
     execute: async (line, globals) =>
       definition.run({ ...line, flags: readFlags(declared, line.given), globals }),
   };
@@ -71,9 +76,4 @@ export interface Globals {
   /** Null: no TLS, except for https endpoints. */
   readonly tls: TlsOptions | null;
   readonly auth?: Login | Token | undefined;
-}
-
-/** Returns the name of a command without its arguments, such as `lease revoke`. */
-export function nameOf({ usage }: Command): string {
-  return usage.replace(/ [<[].*/, '');
 }

@@ -1,10 +1,13 @@
+/* Connects commands to the cluster, and explains the errors of their calls. */
 import type { ClusterClient } from '../client/cluster-client.js';
-import type { Answer } from '../client/types.js';
-import type { Coordinator } from '../coordination/index.js';
-import { RaftkvError } from '../lib/errors.js';
-import { silentLogger } from '../lib/logger.js';
-import type { Input, MessageType } from '../rpc/message.js';
+import { ClientError, type ClientErrorCode } from '../client/errors.js';
+import type { Answer, CallOptions } from '../client/types.js';
+import { asError, RaftkvError } from '../lib/errors.js';
+import { describeFileError } from '../lib/files.js';
+import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
+import { EtcdError } from '../rpc/status.js';
+import { TlsFileError } from '../tls/certificate-files.js';
 import {
   type Command,
   type Declaration,
@@ -13,9 +16,9 @@ import {
   type Invocation,
   type NoFlags,
 } from './command.js';
+import { badArguments, commandError, ExitCode, Failure } from './failure.js';
 import type { Flags } from './flags.js';
-import { fieldLines, jsonLine, type Output, plainMessage } from './print.js';
-import { note, writeOut } from './stdio.js';
+import { fieldLines, jsonLine, note, type Output, plainMessage, writeOut } from './output.js';
 
 /** Runs `work` with a client for the endpoints, and closes the client. */
 export async function withClient<T>(
@@ -46,13 +49,38 @@ async function createClient(globals: Globals): Promise<ClusterClient> {
   return new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
 }
 
-/** Runs `work` with a client that uses only this endpoint. */
-export function withEndpoint<T>(
+/** Returns the options for a client that uses only this endpoint. */
+export function onlyAt(globals: Globals, endpoint: string): Globals {
+  return { ...globals, endpoints: [endpoint] };
+}
+
+/** Sends one request with a client of its own. */
+export function send<Request, Response extends object>(
   globals: Globals,
-  endpoint: string,
-  work: (client: ClusterClient) => Promise<T>,
-): Promise<T> {
-  return withClient({ ...globals, endpoints: [endpoint] }, work);
+  method: Method<Request, Response>,
+  fields: Input<Request>,
+  options?: CallOptions,
+) {
+  return withClient(globals, (client) => client.call(method, fields, options));
+}
+
+/** Asks all endpoints concurrently. Both lists keep the order of the endpoints. */
+export async function askEach<T>(
+  endpoints: readonly string[],
+  ask: (endpoint: string) => Promise<T>,
+) {
+  const outcomes = await Promise.all(
+    endpoints.map((endpoint) =>
+      ask(endpoint).then(
+        (answer) => ({ endpoint, answer }),
+        (thrown: unknown) => ({ endpoint, error: asError(thrown) }),
+      ),
+    ),
+  );
+  return {
+    answers: outcomes.filter((outcome) => 'answer' in outcome),
+    failures: outcomes.filter((outcome) => 'error' in outcome),
+  };
 }
 
 /**
@@ -76,99 +104,147 @@ export function withLongRunningClient<T>(
   });
 }
 
-/**
- * Runs `work` with a coordinator, and closes it. This also releases its locks.
- * @throws the reason of `ending` when it is aborted
- */
-export async function withCoordinator<T>(
-  globals: Globals,
-  ending: AbortSignal,
-  work: (coordinator: Coordinator, client: ClusterClient) => Promise<T>,
-): Promise<T> {
-  const coordinate = async (client: ClusterClient): Promise<T> => {
-    const { createCoordinator } = await import('../coordination/coordinator.js');
-    // The commands report a lost lease themselves.
-    const options = { defaultTimeoutMs: globals.commandTimeoutMs, logger: silentLogger };
-    const coordinator = createCoordinator({ client, ...options });
-    return work(coordinator, client).finally(() => coordinator.close());
-  };
-  try {
-    return await withLongRunningClient(globals, coordinate, ending);
-  } catch (thrown) {
-    if (thrown instanceof RaftkvError && thrown.code === 'CLIENT_ABORTED' && ending.aborted) {
-      throw ending.reason;
-    }
-    throw thrown;
-  }
-}
-
 /** A command that sends one request and prints the response. */
 interface RequestCommand<
   Request,
   Response extends object,
   Declared extends Flags,
+  Sent,
 > extends Declaration<Declared> {
   readonly method: Method<Request, Response>;
   /** The fields of the request. Default: none. */
-  request?(
-    call: Invocation<Declared>,
-    client: ClusterClient,
-  ): Input<Request> | Promise<Input<Request>>;
+  request?(call: Invocation<Declared>, client: ClusterClient): Sent | Promise<Sent>;
   /** The output for -w simple and -w table. A line feed is appended if it is a string. */
   simple(
     response: Answer<Response>,
-    call: Invocation<Declared>,
-    client: ClusterClient,
+    call: Invocation<Declared> & { readonly sent: Sent; readonly client: ClusterClient },
   ): string | Output | Promise<Output>;
   /** The output for -w json. By default, the response message is printed. */
   json?(response: Answer<Response>): unknown;
 }
 
-export function request<Request, Response extends object, Declared extends Flags = NoFlags>(
-  definition: RequestCommand<Request, Response, Declared>,
-): Command {
+export function request<
+  Request,
+  Response extends object,
+  Sent extends Input<Request>,
+  Declared extends Flags = NoFlags,
+>(definition: RequestCommand<Request, Response, Declared, Sent>): Command {
   const { method } = definition;
   return defineCommand<Declared>({
     ...definition,
     run: (call) =>
       withClient(call.globals, async (client) => {
-        const fields = await definition.request?.(call, client);
-        const response = await client.call(method, fields ?? ({} as Input<Request>));
-        const { format } = call.globals;
-        if (format === 'json' || format === 'fields') {
-          await writeOut(
-            printMessage(call.globals, method.response, response, definition.json?.(response)),
-          );
-        } else {
-          const shown = await definition.simple(response, call, client);
-          await writeOut(typeof shown === 'string' ? [`${shown}\n`] : shown);
-        }
+        const sent = (await definition.request?.(call, client)) ?? ({} as Sent);
+        const response = await client.call(method, sent);
+        const simple = await definition.simple(response, { ...call, sent, client });
+        await writeResponse(call.globals, method, response, simple, definition.json?.(response));
       }),
   });
 }
 
-/** Prints `simple` with -w simple, and otherwise the response. Returns like `writeOut`. */
+/**
+ * Prints a response in the selected format. Returns like `writeOut`.
+ *
+ * @param simple the output for -w simple and -w table. A line feed is appended if it is a string
+ * @param json replaces the response with -w json
+ */
 export function writeResponse<Response extends object>(
-  globals: Globals,
+  { format, hex }: Globals,
   { response: type }: Pick<Method<unknown, Response>, 'response'>,
-  response: Response,
-  simple: Output,
+  response: Response | Answer<Response>,
+  simple: string | Output,
   json?: unknown,
 ): Promise<boolean> {
-  return writeOut(
-    globals.format === 'simple' ? simple : printMessage(globals, type, response, json),
-  );
+  if (format === 'fields') return writeOut(fieldLines(type, response, hex));
+  if (format !== 'json') return writeOut(typeof simple === 'string' ? [simple, '\n'] : simple);
+  // As in etcdctl, --hex applies only to the JSON of the member commands.
+  const hasHexIds = hex && type.name.startsWith('etcdserverpb.Member');
+  return writeOut(jsonLine(json ?? plainMessage(type, response, hasHexIds)));
 }
 
-/** With -w json or -w fields. @param json replaces the message in JSON */
-function printMessage(
-  globals: Globals,
-  type: MessageType<unknown>,
-  message: object,
-  json?: unknown,
-): Output {
-  if (globals.format === 'fields') return fieldLines(type, message, globals.hex);
-  // As in etcdctl, --hex concerns only the JSON of the member commands.
-  const hex = globals.hex && type.name.startsWith('etcdserverpb.Member');
-  return jsonLine(json ?? plainMessage(type, message, hex));
+/** etcdctl treats an authentication error as a connection error. */
+const LOGIN_FAILURE = /: authentication failed, /;
+
+/** Advice to append to particular server errors. */
+const ADVICE: ReadonlyMap<string, string> = new Map([
+  [EtcdError.userEmpty, '; authentication is enabled: use --user'],
+  ['etcdserver: root user does not exist', '; create it with `raftkv user add root`'],
+]);
+
+const UNREACHABLE_ADVICE =
+  'check that a member is running there, add other members to --endpoints, ' +
+  'use --embedded for the member of an application, or start a cluster with `raftkv dev`';
+
+/**
+ * Converts an error to a message for the user. Returns null if the error is a bug and needs its
+ * stack trace.
+ */
+export function explain(
+  thrown: unknown,
+  globals?: Globals,
+  unreachableAdvice = UNREACHABLE_ADVICE,
+): Failure | null {
+  if (thrown instanceof Failure) return thrown;
+  if (thrown instanceof TlsFileError) return badArguments(thrown.message);
+  if (thrown instanceof ClientError) {
+    const cannotConnect =
+      thrown.code === 'CLIENT_BAD_ENDPOINT' || LOGIN_FAILURE.test(thrown.message);
+    const exitCode = cannotConnect ? ExitCode.badConnection : ExitCode.error;
+    return new Failure(exitCode, explainCall(thrown, globals, unreachableAdvice));
+  }
+  const error: NodeJS.ErrnoException = asError(thrown);
+  if (error.syscall && error.path) return commandError(`${error.path} ${describeFileError(error)}`);
+  return error.syscall || error instanceof RaftkvError ? commandError(error.message) : null;
+}
+
+/** The message of an error, for commands that report each endpoint on a line of its own. */
+export function explainEndpoint({ message }: Error): string {
+  return message + (ADVICE.get(message) ?? '');
+}
+
+/** The message of a failed request, with advice. */
+function explainCall(error: ClientError, globals: Globals | undefined, unreachableAdvice: string) {
+  const { code, reason, message, endpoint } = error;
+  const outcome =
+    error.maybeApplied && !error.retryable
+      ? '; the request may have been applied, so check before you repeat it'
+      : '';
+  const report = (advice = '') => `${endpoint}: ${explainEndpoint(error)}${advice}${outcome}`;
+  switch (code) {
+    case 'CLIENT_UNREACHABLE':
+      if (globals?.embeddedDir) return message;
+      if (/certificate/.test(message)) {
+        return `${message}; see --cert-dir, or --cacert, --cert and --key`;
+      }
+      // These messages already contain advice.
+      if (/--listen-client-urls|TLS/.test(message)) return message;
+      return `${message}; ${unreachableAdvice}`;
+    case 'CLIENT_TIMEOUT':
+      return report('; try `raftkv endpoint health`, or a longer --command-timeout');
+    case 'CLIENT_UNAVAILABLE': {
+      if (reason === 'UNHEALTHY_CLUSTER') {
+        return report(
+          '; `raftkv status` shows the members that do not answer: ' +
+            'restart them, or replace them with `raftkv member replace`',
+        );
+      }
+      const login = reason === 'NO_LEADER' && globals?.auth ? '; a login needs a leader' : '';
+      const hasOneEndpoint = globals?.endpoints.length === 1 && !globals.embeddedDir;
+      const more = hasOneEndpoint ? ', or add more members to --endpoints' : '';
+      return report(`${login}; try \`raftkv status\`${more}`);
+    }
+    case 'CLIENT_REJECTED':
+    case 'CLIENT_FAILED':
+    case 'CLIENT_ABORTED':
+      return report();
+    case 'CLIENT_COMPACTED':
+    case 'CLIENT_BAD_ENDPOINT':
+    case 'CLIENT_BAD_ARGUMENT':
+      return message;
+  }
+}
+
+/** Whether a call has failed with one of these codes. */
+export function hasCode(thrown: unknown, ...codes: ClientErrorCode[]): boolean {
+  return thrown instanceof ClientError && codes.includes(thrown.code);
 }

@@ -1,15 +1,17 @@
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { open } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { join, resolve } from 'node:path';
-import { ClientError, hasReason } from '../client/errors.js';
+import { hasReason } from '../client/errors.js';
 import { NO_RESTORE } from '../config/backups.js';
+import { isExposed } from '../config/directories.js';
 import { ConfigError } from '../config/errors.js';
 import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
-import { type HostPort, parseS3Url, parseUrl } from '../config/urls.js';
+import { hasSameUrls, type HostPort, parseS3Url, parseUrl, urlsOf } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
-import { modeOfOthers, withParents } from '../lib/files.js';
+import { withParents } from '../lib/files.js';
 import { sendRequest } from '../lib/http.js';
 import { formatId } from '../lib/ids.js';
 import { MIN_FREE_BYTES } from '../lib/limits.js';
@@ -19,124 +21,93 @@ import { notAnswering } from '../member/status/verdict.js';
 import { descriptorLimit } from '../net/descriptors.js';
 import { identityAtStart } from '../server/data-directory.js';
 import { requireLogDirectory } from '../storage/data-directory.js';
-import { tryBackupDir } from './backup-checks.js';
-import { askEndpoints, type ClusterReport, type MemberView, viewCluster } from './cluster-view.js';
+import { askForStatus, type MemberView, viewCluster, WaitingError } from './cluster-view.js';
 import type { Globals, Invocation } from './command.js';
-import { explainEndpoint, Failure } from './failure.js';
+import { explainEndpoint, hasCode, onlyAt } from './connect.js';
+import { Failure } from './failure.js';
 import { globalFlags } from './globals.js';
 import {
-  type CertificateEnd,
   checkKeyFiles,
+  error,
+  type Finding,
+  finding,
+  ok,
   ownClientTls,
   ownEndpoint,
   readConfig,
+  tryBackupDir,
+  warning,
 } from './installation.js';
-import { humanBytes } from './print.js';
+import { humanBytes } from './output.js';
 import { requireFreePort } from './processes.js';
-import { WaitingError } from './waiting.js';
-
-/** The result of a check. */
-export interface Finding {
-  readonly check: string;
-  /**
-   * The level `error` means that the member cannot start or the cluster does not work correctly.
-   */
-  readonly level: 'ok' | 'warning' | 'error';
-  readonly found: string;
-  /** How to fix it. */
-  readonly advice: string;
-}
-
-const finding =
-  (level: Finding['level']) =>
-  (check: string, found: string, advice = ''): Finding => ({ check, level, found, advice });
-const ok = finding('ok');
-const warning = finding('warning');
-const error = finding('error');
 
 /** Runs a check, and turns anything that it throws into an error finding. */
-async function attempt(
-  check: string,
-  advice: string,
-  work: () => Promise<readonly Finding[]>,
-): Promise<readonly Finding[]> {
-  try {
-    return await work();
-  } catch (thrown) {
-    return [error(check, asError(thrown).message, advice)];
-  }
+async function attempt(check: string, advice: string, work: () => Promise<Finding[]>) {
+  return work().catch((thrown: unknown) => [error(check, asError(thrown).message, advice)]);
 }
 
 /**
  * Checks this machine and the cluster. If options of `raftkv server` are given, it also checks that
  * member's installation.
  */
-export async function examine(call: Invocation): Promise<readonly Finding[]> {
-  const { globals } = call;
-  const findings = checkDescriptors();
+export async function examine(call: Invocation): Promise<Finding[]> {
   const hasMember = call.args.length > 0 || call.serverFlags.length > 0;
-  if (!hasMember) return [...findings, ...(await checkCluster(globals, error))];
-  let found: Found | null = null;
-  const checked = await attempt('configuration', '', async () => {
-    const read = await readConfig(call);
-    const memberId = (await identityAtStart(read.config))?.memberId ?? null;
-    found = { config: read.config, memberId };
-    const warnings = read.warnings.map((found) => warning('configuration', found));
-    const id = memberId === null ? 'has not joined yet' : formatId(memberId);
-    return [ok('configuration', `member ${read.config.name} (${id})`), ...warnings];
-  });
-  findings.push(...checked);
-  return found === null ? findings : [...findings, ...(await checkMember(found, globals))];
+  const findings = hasMember
+    ? await attempt('configuration', '', () => checkMember(call))
+    : (await checkCluster(call.globals)).findings;
+  return [...checkDescriptors(), ...findings];
 }
 
-interface Found {
-  readonly config: ServerConfig;
-  /** Null for a replica that has not joined yet. */
-  readonly memberId: bigint | null;
-}
+/** Rejects only if the configuration or the member's identity cannot be read. */
+async function checkMember(call: Invocation): Promise<Finding[]> {
+  const { globals } = call;
+  const { config, warnings } = await readConfig(call);
+  const memberId = (await identityAtStart(config))?.memberId;
+  const id = memberId === undefined ? 'has not joined yet' : formatId(memberId);
 
-async function checkMember({ config, memberId }: Found, globals: Globals): Promise<Finding[]> {
-  const isDefault = globals.endpoints.join() === globalFlags.endpoints.default;
   const endpoint = ownEndpoint(config);
   const own = { ...globals, tls: globals.tls ?? ownClientTls(config, endpoint) };
-  const answer = (await askEndpoints(own, [endpoint])).get(endpoint);
-  // A running member occupies its own ports, so they are checked only if it is stopped. With
-  // authentication enabled, a running member may reject the call, or reject the login if it has no
-  // leader.
-  const isRunning =
-    answer instanceof Error
-      ? isRejection(answer) || hasReason(answer, 'NO_LEADER') || answer instanceof WaitingError
-      : answer?.header.memberId === memberId;
-  const cluster = isDefault ? { ...own, endpoints: [endpoint] } : own;
-  const lacksUser = globals.auth === undefined && globals.tls === null && isRejection(answer);
+  const { answers, failures } = await askForStatus(own, [endpoint]);
+  const failure = failures[0]?.error;
+  // With authentication enabled, a running member may reject the call, or reject the login if it
+  // has no leader.
+  const isRunning = failure
+    ? isRejection(failure) || hasReason(failure, 'NO_LEADER') || failure instanceof WaitingError
+    : answers[0]?.answer.header.memberId === memberId;
+
+  let cluster: ClusterCheck;
+  if (!globals.auth && !globals.tls && isRejection(failure)) {
+    const advice = 'authentication is enabled: use --user or --cert-dir';
+    const found = 'the member is running, but the cluster was not checked';
+    cluster = { findings: [warning('cluster', found, advice)] };
+  } else if (globals.endpoints.join() === globalFlags.endpoints.default) {
+    cluster = await checkCluster(onlyAt(own, endpoint), isRunning ? error : warning);
+  } else {
+    cluster = await checkCluster(own);
+  }
+
+  const logAdvice = 'see docs/how-to/run-a-member.md, "The log on a disk of its own"';
   return [
-    ...(await attempt('certificates', '', async () =>
-      (await checkKeyFiles(config)).map(judgeCertificate),
-    )),
-    ...(await checkDirectory(config.dataDir, config.quotaBytes)),
-    ...(config.walDir === null ? [] : await checkDirectory(config.walDir, 0)),
-    ...(await attempt(
-      'log',
-      'see docs/how-to/run-a-member.md, "The log on a disk of its own"',
-      async () => {
-        await requireLogDirectory(config.dataDir, config.walDir);
-        return [];
-      },
-    )),
-    ...(await tryBackupDir(config)).map((found) => ({ ...found, check: 'backups' })),
-    ...checkRestoreSource(config),
-    ...(isRunning ? [] : await checkPorts(config)),
-    ...(await checkPeers(config, globals.dialTimeoutMs)),
-    ...(lacksUser
-      ? [warning('cluster', 'the member runs; the cluster was not checked', USER_ADVICE)]
-      : await checkCluster(cluster, isRunning || !isDefault ? error : warning)),
-  ];
+    ok('configuration', `member ${config.name} (${id})`),
+    warnings.map((found) => warning('configuration', found)),
+    await attempt('certificates', '', () => checkCertificates(config)),
+    await checkDirectory(config.dataDir, config.quotaBytes ?? 0),
+    config.walDir === null ? [] : await checkDirectory(config.walDir, 0),
+    await attempt('log', logAdvice, async () => {
+      await requireLogDirectory(config.dataDir, config.walDir);
+      return [];
+    }),
+    await tryBackupDir(config),
+    checkRestoreSource(config),
+    // A running member occupies its own ports.
+    isRunning ? [] : await checkPorts(config),
+    await checkPeers(config, cluster.members, globals.dialTimeoutMs),
+    cluster.findings,
+  ].flat();
 }
 
-const USER_ADVICE = 'authentication is enabled: use --user or --cert-dir';
-
 function isRejection(thrown: unknown): boolean {
-  return thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED';
+  return hasCode(thrown, 'CLIENT_REJECTED');
 }
 
 const ENOUGH_DESCRIPTORS = 10_000;
@@ -145,76 +116,61 @@ export function checkDescriptors(limit = descriptorLimit()): Finding[] {
   if (limit === Infinity) return [];
   if (limit >= ENOUGH_DESCRIPTORS) return [ok('open files', `limit ${limit}`)];
   const advice =
-    `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd): ` +
-    'each client needs one';
+    `raise it to at least ${ENOUGH_DESCRIPTORS} (ulimit -n, or LimitNOFILE= in systemd), ` +
+    'because each client needs an open file';
   return [warning('open files', `limit ${limit}`, advice)];
 }
 
 const RENEW_BEFORE_MS = 30 * 86_400_000;
 
-function judgeCertificate({ option, path, expiresAt }: CertificateEnd): Finding {
-  const found = `${option} ${path} expires at ${new Date(expiresAt).toISOString()}`;
-  if (expiresAt - Date.now() > RENEW_BEFORE_MS) return ok('certificates', found);
-  return warning(
-    'certificates',
-    found,
-    'renew it (`raftkv certs renew`) and replace the file; a restart is not necessary',
-  );
+async function checkCertificates(config: ServerConfig): Promise<Finding[]> {
+  return (await checkKeyFiles(config)).map(({ option, path, expiresAt }) => {
+    const found = `${option} ${path} expires at ${new Date(expiresAt).toISOString()}`;
+    if (expiresAt - Date.now() > RENEW_BEFORE_MS) return ok('certificates', found);
+    const advice = 'renew it (`raftkv certs renew`) and replace the file; no restart is needed';
+    return warning('certificates', found, advice);
+  });
 }
 
-const LEAST_FREE_BYTES = 2 * MIN_FREE_BYTES;
+const REQUIRED_FREE_BYTES = 2 * MIN_FREE_BYTES;
 /** File system types of statfs(2) on Linux. */
-const UNFIT_FILE_SYSTEMS: ReadonlyMap<number, string> = new Map([
-  [0x01021994, 'is in memory (tmpfs): its data is lost when the machine restarts'],
+const UNSUITABLE_FILE_SYSTEMS = new Map([
+  [0x01021994, 'is in memory (tmpfs), so its data is lost when the machine restarts'],
   [0x6969, 'is on NFS, whose syncs and locks are unreliable'],
-  [0x794c7630, 'is in the container file system (overlayfs): its data is lost with the container'],
+  [0x794c7630, 'is in the container file system (overlayfs), and is lost with the container'],
 ]);
 
-/** @param quotaBytes the maximum size of the data. Null: no limit */
-function checkDirectory(directory: string, quotaBytes: number | null): Promise<readonly Finding[]> {
+/** @param quotaBytes the maximum size of the data, or 0 if there is none */
+function checkDirectory(directory: string, quotaBytes: number): Promise<Finding[]> {
   const check = 'data directory';
   const path = resolve(directory);
-  return attempt(
-    check,
-    'change its owner, or run this command as the user of the member',
-    async () => {
-      const existing = withParents(path).find((one) => fs.existsSync(one)) ?? path;
-      fs.accessSync(existing, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
-      const findings = [
-        ok(check, existing === path ? `${path} can be written` : `${path} will be created`),
-      ];
-      const mode = fs.statSync(existing).mode & 0o777;
-      if (existing === path && modeOfOthers({ mode }) !== 0) {
-        findings.push(
-          warning(
-            check,
-            `${path} is accessible to other users (mode ${mode.toString(8)})`,
-            `chmod 700 ${path}`,
-          ),
-        );
-      }
-      const { bavail, bsize, type } = fs.statfsSync(existing);
-      const unfit = UNFIT_FILE_SYSTEMS.get(type);
-      if (unfit !== undefined) {
-        findings.push(warning(check, `${path} ${unfit}`, 'use a local disk'));
-      }
-      const free = `${humanBytes(bavail * bsize)} at ${path}`;
-      if (bavail * bsize < LEAST_FREE_BYTES) {
-        findings.push(error('free space', free, 'a member stops when its disk is full'));
-      } else if (bavail * bsize < (quotaBytes ?? 0)) {
-        findings.push(
-          warning(
-            'free space',
-            `${free} is less than the quota`,
-            'free disk space, or lower --quota-backend-bytes',
-          ),
-        );
-      } else {
-        findings.push(ok('free space', free));
-      }
-      return [...findings, judgeDisk(await measureSyncs(existing), existing)];
-    },
-  );
+  return attempt(check, "change its owner, or run this command as the member's user", async () => {
+    const existing = withParents(path).find(fs.existsSync) ?? path;
+    fs.accessSync(existing, fs.constants.R_OK | fs.constants.W_OK | fs.constants.X_OK);
+    const findings = [
+      ok(check, `${path} ${existing === path ? 'is writable' : 'will be created'}`),
+    ];
+    if (existing === path && isExposed(path)) {
+      const mode = (fs.statSync(path).mode & 0o777).toString(8);
+      const found = `${path} is accessible to other users (mode ${mode})`;
+      findings.push(warning(check, found, `chmod 700 ${path}`));
+    }
+    const { bavail, bsize, type } = fs.statfsSync(existing);
+    const problem = UNSUITABLE_FILE_SYSTEMS.get(type);
+    if (problem) findings.push(warning(check, `${path} ${problem}`, 'use a local disk'));
+    const space = judgeSpace(bavail * bsize, quotaBytes, path);
+    return [...findings, space, judgeDisk(await measureSyncs(existing), existing)];
+  });
+}
+
+function judgeSpace(freeBytes: number, quotaBytes: number, path: string): Finding {
+  const found = `${humanBytes(freeBytes)} at ${path}`;
+  if (freeBytes < REQUIRED_FREE_BYTES) {
+    return error('free space', found, 'free disk space; a member stops when its disk is full');
+  }
+  if (freeBytes >= quotaBytes) return ok('free space', found);
+  const advice = 'free disk space, or lower --quota-backend-bytes';
+  return warning('free space', `${found} is less than the quota`, advice);
 }
 
 /** This is only a warning, because the file or folder needs to exist on just one member. */
@@ -247,78 +203,88 @@ async function measureSyncs(directory: string): Promise<number[]> {
 }
 
 /** etcd recommends this limit. */
-const MOST_MEDIAN_MS = 10;
+const MAX_MEDIAN_MS = 10;
 
 export function judgeDisk(timesMs: readonly number[], directory: string): Finding {
   const median = timesMs.toSorted((a, b) => a - b)[Math.floor(timesMs.length / 2)] ?? 0;
   const found = `a synced write at ${directory} takes ${median.toFixed(1)} ms`;
-  if (median <= MOST_MEDIAN_MS) return ok('disk', found);
+  if (median <= MAX_MEDIAN_MS) return ok('disk', found);
   return warning(
     'disk',
     found,
-    `use a faster or a dedicated disk, with a latency below ${MOST_MEDIAN_MS} ms`,
+    `use a faster or a dedicated disk, with a latency below ${MAX_MEDIAN_MS} ms`,
   );
 }
 
-async function checkPorts(config: ServerConfig): Promise<readonly Finding[]> {
+async function checkPorts(config: ServerConfig): Promise<Finding[]> {
   const urls = [...config.listenPeerUrls, ...clientSideUrls(config)];
-  const findings = urls.map(({ url, host, port, socketPath }) =>
-    attempt(
-      'port',
-      `find the process with \`ss -ltnp sport = :${port}\`, or use another address`,
-      async () => {
-        if (socketPath !== null) return [];
-        await requireFreePort(host, port);
-        return [ok('port', `${url} is free`)];
-      },
-    ),
-  );
-  return (await Promise.all(findings)).flat();
+  const findings = urls
+    .filter(({ socketPath }) => socketPath === null)
+    .map(({ url, host, port }) => {
+      const advice = `find the process with \`ss -ltnp sport = :${port}\`, or use another address`;
+      return requireFreePort(host, port).then(
+        () => ok('port', `${url} is free`),
+        ({ message }: Error) => error('port', message, advice),
+      );
+    });
+  return Promise.all(findings);
 }
 
-/** Checks the connections to the other members in --initial-cluster, or to those in --join. */
-function checkPeers(config: ServerConfig, timeoutMs: number): Promise<readonly Finding[]> {
-  return Promise.all(
-    peersOf(config).map(async ({ name, address }) => {
-      const failure = await connectFailure(address, timeoutMs);
-      if (failure === null) return ok('peer', `${name} accepts connections at ${address.url}`);
-      const advice = 'start it, or check DNS, routes and firewalls';
-      return warning('peer', `${name} cannot be reached at ${address.url}: ${failure}`, advice);
-    }),
-  );
-}
-
-function peersOf(config: ServerConfig): { readonly name: string; readonly address: HostPort }[] {
-  const { name: own, bootstrap, listenPeerUrls } = config;
+/**
+ * Checks the connections to the addresses in --join, or else to the other members. The options may
+ * still list members that were removed, which must not be started again.
+ *
+ * @param members the current members, if the cluster has answered
+ */
+function checkPeers(config: ServerConfig, members: ClusterCheck['members'], timeoutMs: number) {
+  const check = async (name: string, address: HostPort, advice: string) => {
+    const failure = await connectFailure(address, timeoutMs);
+    if (failure === null) return ok('peer', `${name} accepts connections at ${address.url}`);
+    const found = `${name} cannot be reached at ${address.url}: ${failure}`;
+    return warning('peer', found, `${advice}start it, or check DNS, routes and firewalls`);
+  };
+  const { bootstrap } = config;
+  const isSecure = config.listenPeerUrls.some((at) => at.isSecure);
   if (config.join.length > 0) {
-    const isSecure = listenPeerUrls.some(({ url }) => url.startsWith('https:'));
-    return config.join.map((text) => ({
-      name: 'a replica',
-      address: parseAddress('--join', text, isSecure),
-    }));
-  }
-  if (bootstrap instanceof ConfigError) return []; // a member with data does not use the flag
-  return bootstrap.members
-    .filter(({ name }) => name !== own)
-    .flatMap(({ name, peerURLs }) =>
-      peerURLs.map((url) => ({ name, address: parseUrl('peer', url) })),
+    const advice = 'if its member was removed, delete the address from --join; otherwise ';
+    return Promise.all(
+      config.join.map((text) => check('a replica', parseAddress('--join', text, isSecure), advice)),
     );
+  }
+  const current = members?.map((one) => ({ name: shownName(one), peerURLs: one.peerUrls }));
+  // A member with data does not use --initial-cluster, so an error in it does not matter.
+  const peers = current ?? (bootstrap instanceof ConfigError ? [] : bootstrap.members);
+  const advice = current ? '' : 'unless it was removed from the cluster, ';
+  const ownUrls = urlsOf(config.initialAdvertisePeerUrls);
+  return Promise.all(
+    peers
+      .filter(({ name, peerURLs }) => name !== config.name && !hasSameUrls(peerURLs, ownUrls))
+      .flatMap(({ name, peerURLs }) =>
+        peerURLs.map((url) => check(name, parseUrl('peer', url), advice)),
+      ),
+  );
 }
 
-function connectFailure(
-  { host, port, socketPath }: HostPort,
-  timeoutMs: number,
-): Promise<string | null> {
-  return new Promise((done) => {
-    const lookup = lookupUntil(AbortSignal.timeout(timeoutMs));
-    const socket = connect(socketPath === null ? { host, port, lookup } : { path: socketPath });
-    const end = (failure: string | null): void => {
-      socket.destroy();
-      done(failure);
-    };
-    socket.setTimeout(timeoutMs, () => end(`no answer within ${timeoutMs} ms`));
-    socket.once('connect', () => end(null)).once('error', ({ message }) => end(message));
-  });
+/** Returns why a connection cannot be opened, or null if it can. */
+async function connectFailure({ host, port, socketPath }: HostPort, timeoutMs: number) {
+  const signal = AbortSignal.timeout(timeoutMs);
+  const socket = connect(
+    socketPath ? { path: socketPath } : { host, port, lookup: lookupUntil(signal) },
+  );
+  try {
+    await once(socket, 'connect', { signal });
+    return null;
+  } catch (thrown) {
+    return signal.aborted ? `no answer within ${timeoutMs} ms` : asError(thrown).message;
+  } finally {
+    socket.destroy();
+  }
+}
+
+interface ClusterCheck {
+  readonly findings: Finding[];
+  /** Undefined unless the cluster has answered. */
+  readonly members?: readonly MemberView[];
 }
 
 /**
@@ -326,57 +292,46 @@ function connectFailure(
  *
  * @param unavailable makes the finding if no member answers
  */
-async function checkCluster(
-  globals: Globals,
-  unavailable: typeof error,
-): Promise<readonly Finding[]> {
-  let cluster: ClusterReport;
+async function checkCluster(globals: Globals, unavailable = error): Promise<ClusterCheck> {
   try {
-    cluster = await viewCluster(globals);
+    const { members, verdict } = await viewCluster(globals);
+    const findings = [verdict.summary, ...verdict.findings].map((one) => {
+      const { severity, subject, memberIds, message, remedy } = one;
+      // Adds why this command got no response from a member either.
+      const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
+      const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
+      return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
+    });
+    const serving = members.filter(({ status, endpoint }) => status && endpoint !== '');
+    const more = await Promise.all([
+      checkClientUrls(serving, globals),
+      ...serving.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
+    ]);
+    return { members, findings: [...findings, ...more.flat()] };
   } catch (thrown) {
-    if (thrown instanceof Failure) return [error('cluster', thrown.message)];
-    const found = `${globals.endpoints.join()}: ${explainEndpoint(thrown)}`;
+    if (thrown instanceof Failure) return { findings: [error('cluster', thrown.message)] };
+    const found = `${globals.endpoints.join()}: ${explainEndpoint(asError(thrown))}`;
     const advice = isRejection(thrown) ? '' : 'start the members, or set --endpoints';
-    return [unavailable('cluster', found, advice)];
+    return { findings: [unavailable('cluster', found, advice)] };
   }
-  const serving = cluster.members.filter(({ status, endpoint }) => status && endpoint !== '');
-  const more = await Promise.all([
-    checkClientUrls(serving, globals),
-    ...serving.map(({ endpoint }) => checkClock(endpoint, globals.dialTimeoutMs)),
-  ]);
-  return [...showVerdict(cluster), ...more.flat()];
 }
 
 /** Clients that take their endpoints from the member list need these URLs. */
 async function checkClientUrls(views: readonly MemberView[], globals: Globals): Promise<Finding[]> {
-  const answers = await askEndpoints(
-    globals,
-    views.map(({ endpoint }) => endpoint),
-  );
+  const urls = views.map(({ endpoint }) => endpoint);
+  const { answers, failures } = await askForStatus(globals, urls);
   const absent = views.filter(({ id, endpoint }) => {
-    const answer = answers.get(endpoint);
+    const failure = failures.find((one) => one.endpoint === endpoint);
     // A member that demands a login has still responded.
-    return answer instanceof Error ? !isRejection(answer) : answer?.header.memberId !== id;
+    if (failure) return !isRejection(failure.error);
+    return answers.find((one) => one.endpoint === endpoint)?.answer.header.memberId !== id;
   });
   if (absent.length === 0) return [];
-  const names = absent.map(shownName);
-  const urls = absent.map(({ endpoint }) => endpoint).join(', ');
+  const places = absent.map(({ endpoint }) => endpoint).join(', ');
+  const found = `from here, ${notAnswering(absent.map(shownName))} at ${places}`;
   const advice =
     'this is normal behind a forwarded port; otherwise check --advertise-client-urls and firewalls';
-  return [warning('client URLs', `from here, ${notAnswering(names)} at ${urls}`, advice)];
-}
-
-/**
- * Returns the cluster's findings. For a member without a status, it adds why this command got no
- * response from it.
- */
-function showVerdict({ verdict, members }: ClusterReport): Finding[] {
-  return [verdict.summary, ...verdict.findings].map((one) => {
-    const { severity, subject, memberIds, message, remedy } = one;
-    const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
-    const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
-    return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
-  });
+  return [warning('client URLs', found, advice)];
 }
 
 const TOLERATED_SECONDS = 5;
@@ -395,7 +350,7 @@ async function checkClock(endpoint: string, timeoutMs: number): Promise<Finding[
   return [
     warning(
       'clock',
-      `${endpoint} differs by ${seconds} s`,
+      `the clock of ${endpoint} differs from this machine's by ${seconds} s`,
       'synchronize the clocks (chrony, systemd-timesyncd)',
     ),
   ];

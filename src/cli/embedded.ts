@@ -1,15 +1,15 @@
 /* The flags that select an embedded member, which runs inside an application on this machine. */
-import { type Command, nameOf } from './command.js';
+import type { Command } from './command.js';
 import { badArguments } from './failure.js';
 import { type Flags, readFlags, toggle, value } from './flags.js';
 import type { CommandLine } from './parse.js';
 
 /** They have no environment variables, because RAFTKV_DATA_DIR configures `raftkv server`. */
 export const embeddedFlags = {
-  embedded: toggle('use the member of an application instead of --endpoints, with all permissions'),
+  embedded: toggle('use the member embedded in a local application, with all permissions'),
   'data-dir': value(
-    'the dataDir of the application, if it has one; ' +
-      'implies --embedded, except in commands that have a --data-dir of their own',
+    'dataDir of the application, if it has one; ' +
+      'implies --embedded, except in commands that have their own --data-dir',
   ),
 } satisfies Flags;
 
@@ -20,29 +20,27 @@ const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
 
 const localMembers = () => import('../embed/local-client.js');
 
-interface Selection {
-  /** The data directory of the embedded member. Null: the command uses --endpoints. */
-  readonly embeddedDir: string | null;
-  /** The command line, without --data-dir if that flag selected the member. */
-  readonly line: CommandLine;
-}
-
-/** @throws Failure, or ConfigError if --embedded does not find exactly one member */
-export async function selectEmbedded(command: Command, line: CommandLine): Promise<Selection> {
+/**
+ * Returns the data directory of the embedded member, or null if the command uses --endpoints. If
+ * --data-dir has selected the member, the returned command line does not have that flag.
+ *
+ * @throws Failure, or ConfigError if --embedded does not find exactly one member
+ */
+export async function selectEmbedded(command: Command, line: CommandLine) {
   const { embedded } = readFlags(embeddedFlags, line.given);
   const serverFlag = new Map(line.serverFlags).get('data-dir');
   const dataDir = serverFlag ?? line.given.get('data-dir');
   if (!embedded && dataDir === undefined) return { embeddedDir: null, line };
 
-  const name = nameOf(command);
-  const hasOwnFlag = command.hasServerFlags === true || command.flags?.['data-dir'] !== undefined;
+  const { name, hasServerFlags, flags = {} } = command;
+  const hasOwnFlag = hasServerFlags || 'data-dir' in flags;
   const isClient = !hasOwnFlag || CLIENTS_WITH_DATA_DIR.includes(name);
   if (embedded && !isClient) throw badArguments(`${name} is not a client; omit --embedded`);
   if (!embedded && hasOwnFlag) {
     if (isClient && dataDir && (await (await localMembers()).hasEmbeddedMember(dataDir))) {
       throw badArguments(`an application runs a member in ${dataDir}; add --embedded to use it`);
     }
-    if (command.hasServerFlags && serverFlag === undefined) {
+    if (hasServerFlags && serverFlag === undefined) {
       throw badArguments(`--data-dir must follow "${name}"`);
     }
     return { embeddedDir: null, line };

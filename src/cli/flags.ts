@@ -1,7 +1,11 @@
-import { parseGoInteger } from '../config/go-flags.js';
-import type { Failure } from './failure.js';
-import { commandError } from './failure.js';
-import { durationOf } from './values.js';
+import { keyOf } from '../client/messages.js';
+import { prefixEnd, ZERO_BYTE } from '../client/ranges.js';
+import { ConfigError, valueOrConfigError } from '../config/errors.js';
+import { parseGoDuration, parseGoInteger } from '../config/go-flags.js';
+import { boolean, type Kind, wholeNumber } from '../config/option.js';
+import { badArguments, ExitCode, Failure } from './failure.js';
+
+/* Declares flags, and converts flags and arguments to the values of requests. */
 
 /** The declaration of a flag. Except for `read`, these are the options of yargs. */
 export interface Flag<Value = unknown> {
@@ -18,7 +22,7 @@ export interface Flag<Value = unknown> {
    * Converts the flag's text to its value. If the flag is not given, it receives the default, or
    * else `false` or an empty string.
    * @param name such as `--rev`
-   * @throws Failure
+   * @throws Failure, ConfigError
    */
   readonly read: (text: string, name: string) => Value;
 }
@@ -33,7 +37,7 @@ export type Values<Declared extends Flags> = {
 
 /** A flag without a value. It is false unless it is given. */
 export function toggle(describe: string): Flag<boolean> {
-  return { type: 'boolean', describe, read: booleanOf };
+  return { type: 'boolean', describe, read: boolean.parse };
 }
 
 /** A flag with a value that `read` converts. */
@@ -42,8 +46,7 @@ export function parsed<Value>(
   describe: string,
   otherwise?: string,
 ): Flag<Value> {
-  const flag: Flag<Value> = { type: 'string', describe, read };
-  return otherwise === undefined ? flag : { ...flag, default: otherwise };
+  return { type: 'string', describe, read, ...(otherwise && { default: otherwise }) };
 }
 
 /** A flag with any text. Without a default, it is empty unless it is given. */
@@ -53,12 +56,12 @@ export function value(describe: string, otherwise?: string): Flag<string> {
 
 /** A flag with an integer, in any format that Go accepts. */
 export function integer(describe: string, otherwise: number): Flag<number> {
-  return parsed(integerOf, describe, String(otherwise));
+  return parsed(wholeNumber().parse, describe, String(otherwise));
 }
 
 /** A flag with a duration such as `1m30s`, or a number of seconds. Its value is in milliseconds. */
 export function duration(describe: string, otherwise: string): Flag<number> {
-  return parsed((text, name) => durationOf(name, text), describe, otherwise);
+  return parsed(parseDuration, describe, otherwise);
 }
 
 /** Converts the texts of the given flags, and the defaults of the others. @throws Failure */
@@ -73,20 +76,71 @@ export function readFlags<Declared extends Flags>(
   return Object.fromEntries(values) as Values<Declared>;
 }
 
-/** Reads a boolean as Go does. @throws Failure */
-function booleanOf(text: string, name: string): boolean {
-  if (/^(1|t|true)$/i.test(text)) return true;
-  if (/^(0|f|false)$/i.test(text)) return false;
-  throw invalid(text, name, 'true or false');
+/** Parses a text like an option of the server, but fails with the exit code for bad arguments. */
+export function parseArgument<Value>(kind: Kind<Value>, text: string, name: string): Value {
+  const value = valueOrConfigError(() => kind.parse(text, name));
+  if (value instanceof ConfigError) throw badArguments(value.message);
+  return value;
 }
 
-function integerOf(text: string, name: string): number {
-  const number = parseGoInteger(text);
-  if (number === null) throw invalid(text, name, 'a whole number');
-  return number;
+/** Parses a Go duration such as `1m30s`, or a number of seconds, and returns milliseconds. */
+export function parseDuration(text: string, name: string, leastMs = 1): number {
+  const seconds = parseGoInteger(text);
+  const ms = seconds === null ? parseGoDuration(text) : seconds * 1000;
+  if (ms !== null && ms >= leastMs) return ms;
+  const exitCode = name.startsWith('--') ? ExitCode.error : ExitCode.badArguments;
+  throw new Failure(exitCode, `${name}: expected a duration such as 30s, found "${text}"`);
 }
 
-function invalid(text: string, name: string, expected: string): Failure {
-  const message = `invalid argument "${text}" for "${name}": expected ${expected}`;
-  return commandError(message);
+/** A time to live in whole seconds, as leases need it. */
+export function parseTtlSeconds(text: string, name: string): number {
+  return Math.ceil(parseDuration(text, name) / 1000);
 }
+
+export function isId(text: string): boolean {
+  return /^[0-9a-fA-F]{1,16}$/.test(text);
+}
+
+/** A lease or member id in hexadecimal. */
+export function parseId(text = ''): bigint {
+  if (isId(text)) return BigInt(`0x${text}`);
+  throw badArguments(`bad ID "${text}"; expected a hexadecimal number`);
+}
+
+/** Ids of leases are signed. */
+export function parseLeaseId(text?: string): bigint {
+  return BigInt.asIntN(64, parseId(text));
+}
+
+/** The flags that turn a key into a range. */
+export const rangeFlags = {
+  prefix: toggle('match all keys with the prefix <key>'),
+  'from-key': toggle('match all keys greater than or equal to <key>'),
+};
+
+/**
+ * The range for `<key> [range_end]`, --prefix and --from-key. An empty `rangeEnd` selects only the
+ * key.
+ */
+export function rangeFields(
+  { prefix, 'from-key': fromKey }: Partial<Values<typeof rangeFlags>>,
+  [key = '', rangeEnd]: readonly string[],
+) {
+  if ((prefix && fromKey) || ((prefix || fromKey) && rangeEnd !== undefined)) {
+    throw badArguments('range_end, `--prefix` and `--from-key` cannot be combined; choose one');
+  }
+  // Keys cannot be empty, so a zero byte is the lowest key.
+  if (key === '' && (prefix || fromKey)) return { key: '\0', rangeEnd: '\0' };
+  const end = fromKey ? ZERO_BYTE : prefix ? prefixEnd(key) : (rangeEnd ?? '');
+  return { key: keyOf(key), rangeEnd: keyOf(end) };
+}
+
+/** The flag --consistency. */
+export const consistency = parsed(
+  (text) => {
+    if (text === 'l' || text === 's') return { isLinearizable: text === 'l' };
+    throw new Failure(ExitCode.unsupported, `unknown consistency flag "${text}"; use l or s`);
+  },
+  'l: linearizable, s: serializable',
+  'l',
+);

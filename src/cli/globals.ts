@@ -1,21 +1,28 @@
+import { nonEmptyParts } from '../config/go-flags.js';
+import { lookUpService, systemResolver } from '../config/srv.js';
 import { filesIn } from '../tls/certificate-folder.js';
 import { type Format, FORMATS, type Globals } from './command.js';
 import { embeddedFlags } from './embedded.js';
-import { ExitCode, Failure } from './failure.js';
+import { commandError, ExitCode, Failure } from './failure.js';
 import { duration, type Flags, parsed, readFlags, toggle, value, type Values } from './flags.js';
-import { readLogin } from './stdio.js';
+import { readLogin } from './input.js';
+import { note } from './output.js';
 
 /**
  * The flags of all commands. Each can also be an environment variable, such as RAFTKV_ENDPOINTS or
  * ETCDCTL_ENDPOINTS.
  */
 export const globalFlags = {
-  endpoints: parsed(listOf, 'comma-separated client URLs of members', '127.0.0.1:2379'),
+  endpoints: parsed(
+    (text) => nonEmptyParts(text, ','),
+    'comma-separated client URLs of members',
+    '127.0.0.1:2379',
+  ),
   'dial-timeout': duration('timeout for connecting', '2s'),
   'command-timeout': duration('timeout for a request', '5s'),
-  'write-out': { ...parsed(formatOf, 'output format', 'simple'), alias: 'w', choices: FORMATS },
+  'write-out': { ...parsed(parseFormat, 'output format', 'simple'), alias: 'w', choices: FORMATS },
   hex: toggle('print keys and values as hex-encoded strings, and IDs in hexadecimal'),
-  'cert-dir': value('folder of a client from `raftkv certs`, instead of --cacert, --cert, --key'),
+  'cert-dir': value('client folder from `raftkv certs`; replaces --cacert, --cert and --key'),
   cacert: value('verify server certificates with this CA bundle; enables TLS'),
   cert: value('client certificate (PEM file)'),
   key: value('private key of --cert (PEM file)'),
@@ -73,7 +80,7 @@ export async function readGlobals(
     hex: flags.hex,
   };
   if (embeddedDir !== null) return { ...common, endpoints: [embeddedDir], tls: null };
-  const discovered = flags['discovery-srv'] === '' ? [] : await discover(flags);
+  const discovered = flags['discovery-srv'] === '' ? [] : await discoverEndpoints(flags);
   const token = flags['auth-jwt-token'];
   return {
     ...common,
@@ -103,26 +110,26 @@ function withFiles(texts: ReadonlyMap<string, string>): ReadonlyMap<string, stri
   return new Map([['cacert', ca], ['cert', cert], ['key', key], ...texts]);
 }
 
-function formatOf(text: string): Format {
+function parseFormat(text: string): Format {
   const format = FORMATS.find((known) => known === text);
   if (format !== undefined) return format;
   const message = `unsupported output format "${text}"; use one of ${FORMATS.join(', ')}`;
   throw new Failure(ExitCode.unsupported, message);
 }
 
-function listOf(endpoints: string): string[] {
-  return endpoints
-    .split(',')
-    .map((endpoint) => endpoint.trim())
-    .filter((endpoint) => endpoint !== '');
-}
-
-async function discover(flags: GlobalValues): Promise<readonly string[]> {
-  const { discoverEndpoints } = await import('./discovery.js');
-  return discoverEndpoints({
-    domain: flags['discovery-srv'],
-    serviceName: flags['discovery-srv-name'],
-    isInsecure: flags['insecure-discovery'],
+/** Looks up the endpoints in SRV records, as etcdctl does. @throws Failure */
+export async function discoverEndpoints(
+  flags: Pick<GlobalValues, 'discovery-srv' | 'discovery-srv-name' | 'insecure-discovery'>,
+  resolver = systemResolver,
+): Promise<string[]> {
+  const { 'discovery-srv': domain, 'discovery-srv-name': suffix } = flags;
+  const { urls, failures } = await lookUpService(resolver, 'etcd-client', suffix, domain);
+  // One of the two services, with or without TLS, is enough.
+  if (failures.length > 1) throw commandError(`dns lookup errors: ${failures.join(' and ')}`);
+  return urls.flatMap(({ url, isSecure }) => {
+    if (isSecure || flags['insecure-discovery']) return url;
+    note(`ignoring discovered insecure endpoint "${url}"`);
+    return [];
   });
 }
 

@@ -22,26 +22,20 @@ const listenUrls = [
     `${folder === null ? 'http' : 'https'}://127.0.0.1:2379`,
 ]
   .flatMap((urls) => urls.split(','))
-  .map((listen) => listen.trim())
-  .filter((url) => url !== '');
-const chosen = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
+  .map((listen) => listen.trim());
+const [chosen = ''] = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
   listenUrls.filter((listen) => listen.toLowerCase().startsWith(scheme)),
-)[0];
-/** Undefined unless it is a Unix domain socket. */
-const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen ?? '')?.[1];
-const url = new URL(
-  process.argv[2] ?? '/livez',
-  socketPath === undefined
-    ? chosen
-    : /^unixs:/i.test(chosen ?? '')
-      ? 'https://localhost'
-      : 'http://localhost',
 );
+/** Undefined unless it is a Unix domain socket. */
+const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen)?.[1];
+// For a socket, only the scheme of the URL matters.
+const origin = chosen.replace(/^unix(s?):.*/i, 'http$1://localhost');
+const url = new URL(process.argv[2] ?? '/livez', origin);
 if (url.hostname === '0.0.0.0' || url.hostname === '[::]') url.hostname = '127.0.0.1';
 
 const plain = { timeout: TIMEOUT_SECONDS * 1000, socketPath, lookup: lookupUntil() };
 
-function ask(): ReturnType<typeof getPlain> {
+function ask() {
   if (url.protocol === 'http:') return getPlain(url, plain);
   // Inside the container, the certificate does not need to be verified.
   const options = { ...plain, rejectUnauthorized: false };

@@ -1,12 +1,13 @@
-import yargs, { type Argv, type Options } from 'yargs';
-import { boolean, type Option } from '../config/option.js';
-import { groups, options } from '../config/options.js';
-import { type Command, nameOf } from './command.js';
+import yargs, { type Options } from 'yargs';
+import { boolean } from '../config/option.js';
+import { optionList } from '../config/options.js';
+import { groupBy } from '../lib/group-by.js';
+import type { Command } from './command.js';
 import { commands, commandsByTask } from './commands/index.js';
 import { embeddedFlags } from './embedded.js';
 import { badArguments } from './failure.js';
 import { globalFlags } from './globals.js';
-import { writeOut } from './stdio.js';
+import { writeLine } from './output.js';
 
 const WIDTH = 110;
 const GLOBAL_FLAGS_HINT = 'raftkv --help shows the global flags.';
@@ -18,26 +19,25 @@ const SHELLS = ['bash', 'zsh', 'fish'];
  */
 export async function showHelp(argv: readonly string[]): Promise<void> {
   if (/completion/.test(argv[0] ?? '')) await complete(argv);
-  else await writeOut([await helpText(argv)]);
+  else await writeLine(await helpText(argv));
 }
 
+/** The commands by the first word of their names. */
+const groups = groupBy(commands, ({ name }) => name.replace(/ .*/, ''));
+
 async function helpText(argv: readonly string[]): Promise<string> {
-  const line = ` ${argv.join(' ')} `;
-  const command = commands.find((one) => line.includes(` ${nameOf(one)} `));
-  if (command !== undefined) {
-    return commandHelp(command, nameOf(command) === 'server' ? groups : {});
-  }
-  const group = commands.filter((one) => line.includes(` ${nameOf(one).split(' ')[0]} `));
+  const command = commands.find(({ name }) => ` ${argv.join(' ')} `.includes(` ${name} `));
+  if (command) return commandHelp(command, command.name === 'server' ? serverFlags : {});
+  const group = argv.map((word) => groups.get(word)).find(Boolean);
   const parts = ['raftkv <command> [flags]'];
-  const tasks = group.length > 0 ? { Commands: group } : commandsByTask;
-  for (const [task, members] of Object.entries(tasks)) {
+  for (const [task, members] of Object.entries(group ? { Commands: group } : commandsByTask)) {
     // yargs supports only one list of commands, so each task is rendered as a separate help screen.
     const list = newScreen();
-    for (const one of members) list.command(nameOf(one), summaryOf(one));
+    for (const one of members) list.command(one.name, summarize(one));
     parts.push((await list.getHelp()).replace(/^.*?(?=:\n)/s, task));
   }
-  parts.push(group.length > 0 ? GLOBAL_FLAGS_HINT : await globalFlagsHelp());
-  return `${parts.join('\n\n')}\nraftkv <command> --help shows the flags of a command.\n`;
+  parts.push(group ? GLOBAL_FLAGS_HINT : await globalFlagsHelp());
+  return `${parts.join('\n\n')}\nraftkv <command> --help shows the flags of a command.`;
 }
 
 function globalFlagsHelp(): Promise<string> {
@@ -45,7 +45,7 @@ function globalFlagsHelp(): Promise<string> {
     .options(globalFlags)
     .group(
       Object.keys(globalFlags),
-      'Global flags, also as environment variables (RAFTKV_ENDPOINTS for --endpoints):',
+      'Global flags (each can be an environment variable, such as RAFTKV_ENDPOINTS):',
     )
     .options(embeddedFlags)
     .group(Object.keys(embeddedFlags), 'Global flags for an embedded member on this machine:')
@@ -53,8 +53,8 @@ function globalFlagsHelp(): Promise<string> {
     .getHelp();
 }
 
-function newScreen(): Argv {
-  return yargs([])
+function newScreen(argv: readonly string[] = []) {
+  return yargs(argv)
     .scriptName('raftkv')
     .version(false)
     .help(false)
@@ -62,28 +62,22 @@ function newScreen(): Argv {
     .wrap(WIDTH);
 }
 
-/** @param serverGroups the flags of the server that the help lists, by subject */
-export async function commandHelp(
+/** @param moreFlags flags to list after those of the command, each with its `group` */
+export function commandHelp(
   { usage, description, flags = {}, examples }: Command,
-  serverGroups: Readonly<Record<string, Record<string, Option<unknown>>>> = {},
+  moreFlags: Record<string, Options> = {},
 ): Promise<string> {
-  let screen = newScreen()
+  return newScreen()
     .usage(`raftkv ${usage}\n\n${description}`)
     .options(flags)
     .group(Object.keys(flags), 'Flags:')
-    .epilogue(GLOBAL_FLAGS_HINT);
-  for (const [subject, members] of Object.entries(serverGroups)) {
-    const declared = declareServerFlags(members);
-    screen = screen.options(declared).group(Object.keys(declared), `${subject}:`);
-  }
-  for (const example of examples) {
-    const [line = '', comment = ''] = example.split(/ +# /);
-    screen = screen.example(line, comment);
-  }
-  return `${await screen.getHelp()}\n`;
+    .options(moreFlags)
+    .example(examples.map((example) => example.split(/ +# /) as [string, string?]))
+    .epilogue(GLOBAL_FLAGS_HINT)
+    .getHelp();
 }
 
-function summaryOf({ description }: Command): string {
+function summarize({ description }: Command): string {
   return description.replace(/\.( [\s\S]*)?$/, '');
 }
 
@@ -95,57 +89,42 @@ async function complete(argv: readonly string[]): Promise<void> {
     throw badArguments(`completion: expected one of ${SHELLS.join(', ')}, found "${shell}"`);
   }
   if (shell === 'fish') {
-    await writeOut([
+    return writeLine(
       "complete -c raftkv -a '(SHELL=fish raftkv --get-yargs-completions (commandline -opc) " +
-        "(commandline -ct))'\n",
-    ]);
-    return;
+        "(commandline -ct))'",
+    );
   }
   // yargs reads the shell from the environment.
   if (isScript) process.env['SHELL'] = shell;
-  let cli = yargs([...argv])
-    .scriptName('raftkv')
-    .version(false)
-    .help(false)
-    .exitProcess(false)
-    .completion('completion', false);
-  for (const name of new Set(commands.map((command) => nameOf(command).split(' ')[0] ?? ''))) {
-    cli = cli.command(name, '', (group) => {
-      for (const command of commands.filter((one) => nameOf(one).split(' ')[0] === name)) {
-        const [, second] = nameOf(command).split(' ');
-        if (second === undefined) {
-          group.options(completedFlags(command));
-        } else {
-          group.command(second, summaryOf(command), (own) => own.options(completedFlags(command)));
-        }
+  const cli = newScreen(argv).exitProcess(false).completion('completion', false);
+  for (const [word, members] of groups) {
+    cli.command(word, '', (group) => {
+      for (const command of members) {
+        const [, second] = command.name.split(' ');
+        if (second === undefined) group.options(completedFlags(command));
+        else group.command(second, summarize(command), completedFlags(command));
       }
-      return group;
     });
   }
   if (isScript) cli.showCompletionScript();
   else await cli.parseAsync();
 }
 
-function declareServerFlags(members: Record<string, Option<unknown>>): Record<string, Options> {
-  const declared = Object.values(members).map(({ flag, kind, help, defaultText }) => {
-    const option: Options = defaultText ? { defaultDescription: defaultText } : {};
-    option.describe = help;
+/** The options of `raftkv server`, declared for yargs. */
+const serverFlags = Object.fromEntries(
+  optionList.map(({ flag, group, kind, help, defaultText }) => {
+    const option: Options = { group: `${group}:`, describe: help };
+    if (defaultText) option.defaultDescription = defaultText;
     if (kind === boolean) option.type = 'boolean';
     else if (/^[\w.-]+(\|[\w.-]+)+$/.test(kind.label)) option.choices = kind.label.split('|');
     else option.describe = `${help} [${kind.label}]`;
-    return [flag, option] as const;
-  });
-  return Object.fromEntries(declared);
-}
+    return [flag, option];
+  }),
+);
 
 /** Omits the aliases, because yargs would complete short flags with two dashes. */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
-  const all: Record<string, Options> = {
-    ...globalFlags,
-    ...embeddedFlags,
-    ...(hasServerFlags && declareServerFlags(options)),
-    ...flags,
-  };
+  const all = { ...globalFlags, ...embeddedFlags, ...(hasServerFlags && serverFlags), ...flags };
   return Object.fromEntries(
     Object.entries(all).map(([name, flag]) => [name, { ...flag, alias: [] }]),
   );

@@ -1,16 +1,19 @@
+import { randomUUID } from 'node:crypto';
 import { readFileSync } from 'node:fs';
+import { Readable } from 'node:stream';
+import { withHash } from '../backup/format/hash.js';
+import { openBackupStore } from '../backup/stores/location.js';
 import type { TlsOptions } from '../client/tls-options.js';
 import { readJwtKeys } from '../config/auth-token.js';
 import { gatherOptions, resolveOptions } from '../config/config.js';
 import { readRootPassword } from '../config/credentials.js';
-import type { GatheredOptions } from '../config/flags.js';
 import { openPeerSecret } from '../config/peer-secret.js';
-import type { LoadedConfig, ServerConfig } from '../config/server-config.js';
+import type { ServerConfig } from '../config/server-config.js';
 import { isWildcard, withHost } from '../config/urls.js';
+import { asError } from '../lib/errors.js';
 import { silentLogger } from '../lib/logger.js';
 import { type NamedFile, TlsFileSource } from '../tls/certificate-files.js';
 import { isSecureUrl } from '../tls/listeners.js';
-import type { TlsPlan } from '../tls/port-tls.js';
 import { RevocationList } from '../tls/revocation-list.js';
 import type { Invocation } from './command.js';
 
@@ -19,10 +22,7 @@ import type { Invocation } from './command.js';
  *
  * @throws ConfigError
  */
-export async function readConfig({
-  args: [file],
-  serverFlags,
-}: Invocation): Promise<GatheredOptions & LoadedConfig> {
+export async function readConfig({ args: [file], serverFlags }: Invocation) {
   const flags = file === undefined ? serverFlags : [['config-file', file] as const, ...serverFlags];
   const gathered = await gatherOptions(flags, process.env);
   return { ...gathered, ...resolveOptions(gathered, false) };
@@ -55,44 +55,81 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
   }
 }
 
-/** A certificate of the configuration and its expiry time in milliseconds since 1970. */
-export interface CertificateEnd {
-  readonly option: string;
-  readonly path: string;
-  readonly expiresAt: number;
-}
-
 /**
  * Reads the certificates and keys that a configuration names, as the member would at its start.
+ * Returns each certificate once, with its expiry time in milliseconds since 1970.
  *
  * @throws TlsFileError, ConfigError
  */
-export async function checkKeyFiles(config: ServerConfig): Promise<CertificateEnd[]> {
+export async function checkKeyFiles(config: ServerConfig) {
   if (config.authToken.kind === 'jwt') readJwtKeys(config.authToken, '--auth-token');
   readRootPassword(config.initialRootPasswordFile);
   await openPeerSecret(config, silentLogger);
-  const ends = [...(await checkPlan(config.clientTls)), ...(await checkPlan(config.peerTls))];
-  return ends.filter(
-    ({ path }, position) => ends.findIndex((other) => other.path === path) === position,
-  );
+  const certificates = new Map<string, NamedFile & { expiresAt: number }>();
+  for (const plan of [config.clientTls, config.peerTls]) {
+    const { ca, crl, rules } = plan;
+    if (crl) await RevocationList.open(crl, silentLogger);
+    for (const { cert, key } of [plan, { cert: plan.clientCert, key: plan.clientKey }]) {
+      if (cert === null && ca === null) continue;
+      const { expiresAt } = await (await TlsFileSource.open({ cert, key, ca }, rules)).current();
+      if (cert === null || expiresAt === null || certificates.has(cert.path)) continue;
+      certificates.set(cert.path, { ...cert, expiresAt });
+    }
+  }
+  return [...certificates.values()];
 }
 
-async function checkPlan({
-  cert,
-  key,
-  clientCert,
-  clientKey,
-  ca,
-  crl,
-  rules,
-}: TlsPlan): Promise<CertificateEnd[]> {
-  const ends: CertificateEnd[] = [];
-  if (crl) await RevocationList.open(crl, silentLogger);
-  for (const [own, ownKey] of [[cert, key] as const, [clientCert, clientKey] as const]) {
-    if (own === null && ca === null) continue;
-    const source = await TlsFileSource.open({ cert: own, key: ownKey, ca }, rules);
-    const { expiresAt } = await source.current();
-    if (own !== null && expiresAt !== null) ends.push({ ...own, expiresAt });
+/** The result of a check. */
+export interface Finding {
+  readonly check: string;
+  /**
+   * The level `error` means that the member cannot start or the cluster does not work correctly.
+   */
+  readonly level: 'ok' | 'warning' | 'error';
+  readonly found: string;
+  /** How to fix it. */
+  readonly advice: string;
+}
+
+export const finding =
+  (level: Finding['level']) =>
+  (check: string, found: string, advice = ''): Finding => ({ check, level, found, advice });
+export const ok = finding('ok');
+export const warning = finding('warning');
+export const error = finding('error');
+
+/** How long a store may take for all steps of `tryBackupDir`. */
+const PROBE_TIMEOUT_MS = 20_000;
+/**
+ * The smallest content that is accepted as a backup. In a backup, the hash follows a multiple of
+ * this many bytes.
+ */
+const PROBE_BYTES = 512;
+
+/** Lists `--backup-dir`, and writes, reads and removes a small file there. Never rejects. */
+export async function tryBackupDir(config: ServerConfig): Promise<Finding[]> {
+  if (config.backups === null) return [];
+  const { directory, retention } = config.backups;
+  const signal = AbortSignal.timeout(PROBE_TIMEOUT_MS);
+  try {
+    const store = await openBackupStore(directory, config.backupKeyFile, signal);
+    if ((await store.list()) === null) {
+      const advice = 'mount or create it, because a new cluster waits until it exists';
+      return [warning('backups', `--backup-dir ${directory} does not exist`, advice)];
+    }
+    const name = `raftkv-check-${randomUUID()}`;
+    const content = withHash(Readable.from([Buffer.alloc(PROBE_BYTES)]));
+    const tryRemove = () => store.remove(name).catch(() => undefined);
+    await store.write(name, content, PROBE_BYTES).catch(async (thrown: unknown) => {
+      await tryRemove();
+      throw thrown;
+    });
+    // A member that keeps all backups needs no permission to remove one.
+    await (retention === 0 ? tryRemove() : store.remove(name));
+    return [ok('backups', `${directory} can be written and read`)];
+  } catch (thrown) {
+    const found = `--backup-dir ${directory} cannot be used: ${asError(thrown).message}`;
+    const advice = 'run this command with the same user and AWS variables as the member';
+    return [error('backups', found, advice)];
   }
-  return ends;
 }

@@ -1,11 +1,11 @@
 import * as fs from 'node:fs';
-import { basename, dirname, extname, join } from 'node:path';
+import { dirname, join, parse, resolve } from 'node:path';
 import { pipeline } from 'node:stream/promises';
 import { createGzip } from 'node:zlib';
 import pino, { type DestinationStream } from 'pino';
 import { ConfigError } from '../config/errors.js';
-import type { LogRotation } from '../config/option.js';
-import type { ServerConfig } from '../config/server-config.js';
+import { DAY, type LogRotation } from '../config/option.js';
+import { isStream, type ServerConfig } from '../config/server-config.js';
 import { asError } from '../lib/errors.js';
 import type { Logger } from '../lib/logger.js';
 
@@ -38,8 +38,7 @@ export function openLogger(config: LoggingConfig): Logger {
 /** Writes synchronously, because the last messages before a crash are the most important ones. */
 function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
   // etcd writes to the journal directly. We write to stderr, which systemd collects.
-  if (['default', 'stderr', 'systemd/journal'].includes(name)) return standardStream(2);
-  if (name === 'stdout') return standardStream(1);
+  if (isStream(name)) return standardStream(name === 'stdout' ? 1 : 2);
   try {
     const file = new LogFile(name, rotation);
     process.on('SIGHUP', () => file.reopen());
@@ -61,7 +60,6 @@ function standardStream(descriptor: 1 | 2): DestinationStream {
 }
 
 const MIB = 1024 * 1024;
-const DAY_MS = 86_400_000;
 const STAMP = /\d{4}-\d\d-\d\dT\d\d-\d\d-\d\d\.\d{3}/;
 
 /**
@@ -96,7 +94,7 @@ export class LogFile {
       fs.writeFileSync(this.#file, line);
       this.#bytes += bytes;
     } catch (thrown) {
-      process.stderr.write(`raftkv: ${this.path}: ${asError(thrown).message}\n${line}`);
+      this.#report(thrown, line);
     }
   }
 
@@ -105,8 +103,12 @@ export class LogFile {
     try {
       this.#open();
     } catch (thrown) {
-      process.stderr.write(`raftkv: ${this.path}: ${asError(thrown).message}\n`);
+      this.#report(thrown);
     }
+  }
+
+  #report(thrown: unknown, line = ''): void {
+    process.stderr.write(`raftkv: ${this.path}: ${asError(thrown).message}\n${line}`);
   }
 
   #open(): void {
@@ -118,47 +120,37 @@ export class LogFile {
 
   #rotate(): void {
     const now = Date.now();
-    const shownMs =
-      this.rotation?.localtime === true ? now - new Date(now).getTimezoneOffset() * 60_000 : now;
+    const shownMs = this.rotation?.localtime
+      ? now - new Date(now).getTimezoneOffset() * 60_000
+      : now;
     const stamp = new Date(shownMs).toISOString().slice(0, -1).replaceAll(':', '-');
-    const extension = extname(this.path);
-    const stem = this.path.slice(0, this.path.length - extension.length);
+    const { dir, name, ext } = parse(this.path);
     // Another program may have renamed or removed the file.
-    if (fs.existsSync(this.path)) fs.renameSync(this.path, `${stem}-${stamp}${extension}`);
+    if (fs.existsSync(this.path)) fs.renameSync(this.path, join(dir, `${name}-${stamp}${ext}`));
     this.#open();
     this.cleaned = this.cleaned
       .then(() => this.#clean())
-      .catch(
-        (thrown: unknown) => void process.stderr.write(`raftkv: ${asError(thrown).message}\n`),
-      );
+      .catch((thrown: unknown) => this.#report(thrown));
   }
 
   /** Removes and compresses old files. A compression that a crash has interrupted is repeated. */
   async #clean(): Promise<void> {
-    const { maxage = 0, maxbackups = 0, compress = false } = this.rotation ?? {};
-    const extension = extname(this.path);
-    const unstamped = `${basename(this.path, extension)}-${extension}`;
-    const isOld = (name: string) =>
-      STAMP.test(name) && name.replace(STAMP, '').replace(/\.gz$/, '') === unstamped;
-    const directory = dirname(this.path);
-    const paths = fs
-      .readdirSync(directory)
-      .filter(isOld)
-      .sort()
-      .reverse()
-      .map((name) => join(directory, name));
-    const expired = paths.filter((path, position) => {
-      const isOverAge = maxage > 0 && Date.now() - fs.statSync(path).mtimeMs > maxage * DAY_MS;
-      return isOverAge || (maxbackups > 0 && position >= maxbackups);
-    });
-    for (const path of expired) fs.rmSync(path);
-    for (const path of paths) {
-      if (!compress || path.endsWith('.gz') || expired.includes(path)) continue;
-      await pipeline(
-        fs.createReadStream(path),
-        createGzip(),
-        fs.createWriteStream(`${path}.gz`, { mode: 0o600 }),
-      );
+    const { maxage = 0, maxbackups = 0, compress } = this.rotation ?? {};
+    const { dir, name, ext } = parse(resolve(this.path));
+    const isOld = (file: string) =>
+      STAMP.test(file) && file.replace(STAMP, '').replace(/\.gz$/, '') === `${name}-${ext}`;
+    const newestFirst = fs.readdirSync(dir).filter(isOld).sort().reverse();
+    const kept = [];
+    for (const [position, file] of newestFirst.entries()) {
+      const path = join(dir, file);
+      const isOverAge = maxage > 0 && Date.now() - fs.statSync(path).mtimeMs > maxage * DAY;
+      if (isOverAge || (maxbackups > 0 && position >= maxbackups)) fs.rmSync(path);
+      else kept.push(path);
+    }
+    for (const path of kept) {
+      if (!compress || path.endsWith('.gz')) continue;
+      const compressed = fs.createWriteStream(`${path}.gz`, { mode: 0o600 });
+      await pipeline(fs.createReadStream(path), createGzip(), compressed);
       fs.rmSync(path);
     }
   }

@@ -1,27 +1,33 @@
 import { didYouMean } from '../config/names.js';
-import { type Command, type Globals, nameOf } from './command.js';
+import type { Command, Globals } from './command.js';
 import { commands } from './commands/index.js';
+import { explain } from './connect.js';
 import { selectEmbedded } from './embedded.js';
-import { badArguments, commandError, ExitCode, explain, Failure } from './failure.js';
+import { badArguments, commandError, ExitCode, Failure } from './failure.js';
 import { acceptedFlags, readGlobals } from './globals.js';
+import { ignorePipeErrors, note } from './output.js';
 import { parseCommandLine } from './parse.js';
-import { ignorePipeErrors, note } from './stdio.js';
 
 /** Runs `raftkv` with these arguments, and sets the exit code. */
 export async function main(argv: readonly string[]): Promise<void> {
   ignorePipeErrors();
-  process.exitCode = await run(argv).catch(report);
+  process.exitCode = (await run(argv).catch(report)) ?? ExitCode.ok;
 }
 
 /** Prints an expected error, and returns the exit code. @throws `thrown` if it is a bug */
-function report(thrown: unknown, globals?: Globals): number {
-  const failure = explain(thrown, globals);
+function report(thrown: unknown, globals?: Globals, unreachableAdvice?: string): number {
+  const failure = explain(thrown, globals, unreachableAdvice);
   if (failure === null) throw thrown;
   note(`Error: ${failure.message}`);
   return failure.exitCode;
 }
 
-async function run(argv: readonly string[]): Promise<number> {
+async function showHelp(argv: readonly string[]): Promise<void> {
+  await (await import('./help.js')).showHelp(argv);
+}
+
+/** Returns an exit code, if it is not 0. */
+async function run(argv: readonly string[]): Promise<number | void> {
   if (argv[0] === '--version') return run(['version', ...argv.slice(1)]);
   // Node.js replaces invalid UTF-8 in arguments with U+FFFD, which would silently change the key.
   const lost = argv.find((word) => word.includes('\uFFFD'));
@@ -31,78 +37,54 @@ async function run(argv: readonly string[]): Promise<number> {
   const isForHelp = /^(help|completion|--get-yargs-completions)$/.test(argv[0] ?? 'help');
   const helpFlags = argv[0] === 'server' ? ['--help', '-h', '-help'] : ['--help', '-h'];
   const flagWords = argv.includes('--') ? argv.slice(0, argv.indexOf('--')) : argv;
-  if (isForHelp || flagWords.some((word) => helpFlags.includes(word))) {
-    const { showHelp } = await import('./help.js');
-    await showHelp(argv);
-    return ExitCode.ok;
-  }
+  if (isForHelp || flagWords.some((word) => helpFlags.includes(word))) return showHelp(argv);
+
   const before = parseCommandLine(argv, { flags: acceptedFlags, maxOwnArgs: 1 });
-  const words = nameFirst(before.args);
-  const [first = '', second = '-'] = words;
-  if (second.startsWith('-') && groupOf(first).length > 0) {
-    await (await import('./help.js')).showHelp([first]);
-    return ExitCode.ok;
-  }
-  const command = findCommand(words);
-  const own = words.slice(nameOf(command).split(' ').length);
+  const [first = '', ...rest] = before.args;
+  const names = commands.map(({ name }) => name);
+  // Flags may come between the two words of a name, as in `endpoint --cluster health`.
+  const position = rest.findIndex((word) => names.includes(`${first} ${word}`));
+  const typed = position < 0 ? first : `${first} ${rest[position]}`;
+  const command = commands.find(({ name }) => name === typed);
+  if (command === undefined) return suggestCommands(names, first, rest[0]);
+
   const { maxOwnArgs, hasServerFlags = false } = command;
-  const server = hasServerFlags ? await import('../config/flags.js') : undefined;
-  const after = parseCommandLine(own, {
+  const after = parseCommandLine(position < 0 ? rest : rest.toSpliced(position, 1), {
     flags: { ...acceptedFlags, ...command.flags },
     maxOwnArgs,
-    server,
+    server: hasServerFlags ? await import('../config/flags.js') : undefined,
   });
   const given = new Map([...before.given, ...after.given]);
   const { embeddedDir, line } = await selectEmbedded(command, { ...after, given });
   const globals = await readGlobals(given, hasServerFlags, embeddedDir);
   checkArguments(command, line.args);
-  if (globals.format === 'table' && command.hasTable !== true) {
+  if (globals.format === 'table' && !command.hasTable) {
     throw new Failure(
       ExitCode.unsupported,
       'table not supported as output format by this command; use -w json',
     );
   }
-  return command.execute(line, globals).then(
-    (exitCode) => exitCode ?? ExitCode.ok,
-    (thrown: unknown) => report(thrown, globals),
+  return command
+    .execute(line, globals)
+    .catch((thrown: unknown) => report(thrown, globals, command.unreachableAdvice));
+}
+
+/** Lists the commands of a group such as `member`. @throws Failure if the words name no group */
+function suggestCommands(names: readonly string[], first: string, second = '-'): Promise<void> {
+  const group = names.filter((name) => name.startsWith(`${first} `));
+  if (group.length > 0 && second.startsWith('-')) return showHelp([first]);
+  const typed = group.length > 0 ? `${first} ${second}` : first;
+  const otherwise = group.length > 0 ? `; use ${group.join(', ')}` : '; see raftkv --help';
+  throw commandError(
+    `unknown command "${typed}" for "raftkv"${didYouMean(typed, names) || otherwise}`,
   );
-}
-
-/** `endpoint --cluster health` is the same as `endpoint health --cluster`. */
-function nameFirst([first = '', ...rest]: readonly string[]): readonly string[] {
-  const second = rest.findIndex((word) =>
-    commands.some((command) => nameOf(command) === `${first} ${word}`),
-  );
-  return second < 0 ? [first, ...rest] : [first, ...rest.splice(second, 1), ...rest];
-}
-
-/** The commands whose names have two words, and begin with this one. */
-function groupOf(first: string): Command[] {
-  return commands.filter((command) => nameOf(command).startsWith(`${first} `));
-}
-
-/** @throws Failure */
-function findCommand(words: readonly string[]): Command {
-  const found = commands.find((command) => {
-    return nameOf(command)
-      .split(' ')
-      .every((word, position) => words[position] === word);
-  });
-  if (found !== undefined) return found;
-  const [first = '', second = ''] = words;
-  const group = groupOf(first);
-  const typed = group.length === 0 ? first : `${first} ${second}`.trim();
-  const advice =
-    didYouMean(typed, commands.map(nameOf)) ||
-    (group.length === 0 ? '; see raftkv --help' : `; use ${group.map(nameOf).join(', ')}`);
-  throw commandError(`unknown command "${typed}" for "raftkv"${advice}`);
 }
 
 /** @throws Failure unless the number of arguments is the one in `usage` */
 function checkArguments({ usage, examples }: Command, args: readonly string[]): void {
-  const least = usage.match(/</g)?.length ?? 0;
-  const most = usage.endsWith('...]') ? Infinity : least + (usage.match(/\[/g)?.length ?? 0);
-  if (args.length >= least && args.length <= most) return;
-  const problem = args.length < least ? 'too few arguments' : 'too many arguments';
+  const min = usage.match(/</g)?.length ?? 0;
+  const max = usage.endsWith('...]') ? Infinity : min + (usage.match(/\[/g)?.length ?? 0);
+  if (args.length >= min && args.length <= max) return;
+  const problem = args.length < min ? 'too few arguments' : 'too many arguments';
   throw badArguments(`${problem}: raftkv ${usage}; example: ${examples[0] ?? ''}`);
 }

@@ -1,9 +1,9 @@
 import { formatId } from '../lib/ids.js';
 import { ClusterService, type Member } from '../rpc/generated/etcdserverpb.js';
-import type { Command } from './command.js';
-import { withClient } from './connect.js';
+import type { Invocation } from './command.js';
+import { send } from './connect.js';
 import { badArguments, type Failure } from './failure.js';
-import { idOf, isId } from './values.js';
+import { isId, parseId } from './flags.js';
 
 type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
 
@@ -15,12 +15,12 @@ type Listed = Pick<Member, 'ID' | 'name' | 'peerURLs'>;
  *   IDs
  */
 export function findMemberId(members: readonly Listed[], text: string): bigint | null {
-  const id = isId(text) ? idOf(text) : null;
+  const id = isId(text) ? parseId(text) : null;
   const found = members.filter(({ ID, name }) => ID === id || (name !== '' && name === text));
   if (found.length <= 1) return found[0]?.ID ?? id;
   const choices = found.map(({ ID, peerURLs }) => `${formatId(ID)} at ${peerURLs.join()}`);
   throw badArguments(
-    `${text} fits ${found.length} members; use the ID of one: ${choices.join(', ')}`,
+    `${text} matches ${found.length} members; use the ID of one: ${choices.join(', ')}`,
   );
 }
 
@@ -32,18 +32,10 @@ export function unknownMember(members: readonly Listed[], text: string): Failure
   return badArguments(`no member has the name or ID "${text}"; the members are ${names}`);
 }
 
-/** Lets a command whose first argument is the ID of a member accept its name too. */
-export function withMemberName(command: Command): Command {
-  return {
-    ...command,
-    async execute(line, globals) {
-      const [text = '', ...rest] = line.args;
-      const { members } = await withClient(globals, (client) =>
-        client.call(ClusterService.MemberList, {}),
-      );
-      const id = findMemberId(members, text);
-      if (id === null) throw unknownMember(members, text);
-      return command.execute({ ...line, args: [formatId(id), ...rest] }, globals);
-    },
-  };
+/** Finds the member whose name or ID is the first argument of a command. @throws Failure */
+export async function findMember({ args: [text = ''], globals }: Invocation) {
+  const { members } = await send(globals, ClusterService.MemberList, {});
+  const ID = findMemberId(members, text);
+  if (ID === null) throw unknownMember(members, text);
+  return { ID };
 }

@@ -8,14 +8,12 @@ import { addressToBind } from '../net/listener.js';
  * Returns a signal that is aborted on SIGINT, SIGTERM, SIGHUP, and Ctrl-Break on Windows, so that a
  * command can release its resources before it exits. The abort reason is the name of the signal.
  */
-export function interruption(
-  onEach: (signal: NodeJS.Signals) => void = () => undefined,
-): AbortSignal {
+export function interruption(onEach?: (signal: NodeJS.Signals) => void): AbortSignal {
   const interrupt = new AbortController();
   for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP', 'SIGBREAK'] as const) {
     process.on(signal, () => {
       interrupt.abort(signal);
-      onEach(signal);
+      onEach?.(signal);
     });
   }
   return interrupt.signal;
@@ -28,17 +26,8 @@ export async function requireFreePort(host: string, port: number): Promise<void>
   await once(server.close(), 'close');
 }
 
-export interface Program {
-  readonly process: ChildProcess;
-  /**
-   * The exit code, or 128 plus the number of a signal, as in shells. Rejects with the system's
-   * error if it cannot be started.
-   */
-  readonly ended: Promise<number>;
-}
-
 /**
- * Starts a program of the user that shares our stdout and stderr.
+ * Starts the user's program, which shares our stdout and stderr.
  *
  * @param environment additional variables
  */
@@ -46,16 +35,17 @@ export function startProgram(
   [name = '', ...args]: readonly string[],
   environment: Readonly<Record<string, string>>,
   stdin: 'ignore' | 'inherit',
-): Program {
-  const child = spawn(name, args, {
-    stdio: [stdin, 'inherit', 'inherit'],
-    env: { ...process.env, ...environment },
-  });
-  const ended = new Promise<number>((resolve, reject) => {
-    child.once('error', reject);
-    child.once('close', (code, signal) =>
-      resolve(code ?? 128 + constants.signals[signal ?? 'SIGKILL']),
-    );
-  });
-  return { process: child, ended };
+): ChildProcess {
+  const env = { ...process.env, ...environment };
+  return spawn(name, args, { stdio: [stdin, 'inherit', 'inherit'], env });
+}
+
+/**
+ * Resolves to the exit code, or 128 plus the number of a signal, as in shells. Rejects with the
+ * system's error if the program cannot be started.
+ */
+export async function waitForExit(program: ChildProcess): Promise<number> {
+  await once(program, 'close');
+  const { exitCode, signalCode } = program;
+  return exitCode ?? 128 + constants.signals[signalCode ?? 'SIGKILL'];
 }

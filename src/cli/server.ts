@@ -23,13 +23,14 @@ import type { Server } from '../server/server.js';
 import type { ServerHooks } from '../server/startup.js';
 import { hasData } from '../storage/data-directory.js';
 import { releaseOutputFilesAtExit, startExitWatchdog } from './exit.js';
+import { ignorePipeErrors, note, writeOut } from './output.js';
 import { parseCommandLine } from './parse.js';
-import { ignorePipeErrors, note, writeOut } from './stdio.js';
 
 /** Exit codes of `raftkv server`. */
 const OK = 0;
 const FAILED = 1;
 const BAD_ARGUMENTS = 2;
+const CONFIGURATION_CODES = new Set(['CONFIG_INVALID', 'TLS_BAD_FILE', 'AUDIT_BAD_FILE']);
 /** The data directory cannot be used. A restart does not help, and an operator must fix it. */
 const UNUSABLE_DATA = 3;
 const UNUSABLE_DATA_CODES = new Set([
@@ -101,13 +102,9 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     if (!(thrown instanceof RaftkvError)) throw thrown;
     // docs/reference/errors.md explains the error codes. Configuration errors do not need an
     // explanation.
-    const isConfiguration =
-      thrown instanceof ConfigError ||
-      thrown.code === 'TLS_BAD_FILE' ||
-      thrown.code === 'AUDIT_BAD_FILE';
+    const isConfiguration = CONFIGURATION_CODES.has(thrown.code);
     note(`raftkv: ${thrown.message}${isConfiguration ? '' : ` (${thrown.code})`}`);
-    if (isConfiguration) return BAD_ARGUMENTS;
-    return exitCodeOf(thrown);
+    return isConfiguration ? BAD_ARGUMENTS : exitCodeFor(thrown);
   }
 }
 
@@ -121,14 +118,9 @@ async function serve(
   const exitWith = (error: Error, message: string): never => {
     startExitWatchdog();
     logger.fatal({ err: error }, message);
-    process.exit(exitCodeOf(error));
+    process.exit(exitCodeFor(error));
   };
   process.on('uncaughtException', (error) => exitWith(error, 'unexpected error, exiting'));
-  // A key may come from a pipe that never closes. Only a signal without a handler can interrupt
-  // that read, so the handlers are installed after the keys were read.
-  let onKeysRead!: () => void;
-  const keysRead = new Promise<void>((resolve) => (onKeysRead = resolve));
-  const stopSignal = keysRead.then(() => waitForSignal(logger));
   const onStarted = limitYoungGeneration();
 
   for (const warning of warnings) logger.warn({ detail: warning }, 'suspicious configuration');
@@ -147,10 +139,18 @@ async function serve(
     'starting member',
   );
   const { startServer } = await import('../server/server.js');
-  let onRemoved: (signal: 'removed') => void;
-  const removed = new Promise<'removed'>((resolve) => (onRemoved = resolve));
+  let requestStop: (cause: string) => void;
+  const stopCause = new Promise<string>((resolve) => (requestStop = resolve));
   const aborted = new AbortController();
-  void stopSignal.then(() => aborted.abort());
+  const onSignal = (signal: string): void => {
+    if (aborted.signal.aborted) {
+      startExitWatchdog();
+      logger.warn({ signal }, 'received a second signal, exiting');
+      process.exit(FAILED);
+    }
+    requestStop(signal);
+    aborted.abort();
+  };
   let server: Server;
   // Called again after each rejoin, because the first member of this process may never become
   // ready.
@@ -171,17 +171,19 @@ async function serve(
   try {
     server = await startServer(config, logger, {
       onFailure: (error) => {
-        if (wasRemoved(error)) onRemoved('removed');
+        if (wasRemoved(error)) requestStop('removed');
         else exitWith(error, 'member failed, exiting');
       },
-      onKeysRead,
+      // A key may come from a pipe that never closes. Only a signal without a handler can interrupt
+      // that read, so the handlers are installed after the keys were read.
+      onKeysRead: () => STOP_SIGNALS.forEach((signal) => process.on(signal, onSignal)),
       reload,
       onRejoined: reportReady,
       signal: aborted.signal,
     });
   } catch (thrown) {
     if (!aborted.signal.aborted || thrown instanceof RaftkvError) throw thrown;
-    logger.info({ signal: await stopSignal }, 'stopped before the member started');
+    logger.info({ signal: await stopCause }, 'stopped before the member started');
     return OK;
   }
   tuneGarbageCollector();
@@ -190,7 +192,7 @@ async function serve(
 
   process.on('SIGHUP', () => server.reopenFiles());
 
-  const signal = await Promise.race([stopSignal, removed]);
+  const signal = await stopCause;
   logger.info({ signal, graceMs: config.shutdownGraceMs }, 'stopping member');
   const tooLong = setTimeout(
     () => exitWith(new Error('the member did not stop in time'), 'stopping timed out, exiting'),
@@ -327,7 +329,7 @@ function limitYoungGeneration(): (() => void) | null {
   };
 }
 
-function exitCodeOf(error: Error): number {
+function exitCodeFor(error: Error): number {
   if (error instanceof ConfigError) return BAD_ARGUMENTS;
   return error instanceof RaftkvError && UNUSABLE_DATA_CODES.has(error.code)
     ? UNUSABLE_DATA
@@ -339,25 +341,8 @@ function wasRemoved(error: Error): boolean {
   return error instanceof RaftkvError && error.code === 'MEMBER_REMOVED';
 }
 
-/** On Windows these are Ctrl-C, Ctrl-Break, and the closing of the console. */
-const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];
-
 /**
- * Resolves on the first of STOP_SIGNALS, which starts a graceful shutdown. A second signal exits
- * immediately.
+ * The first of these signals starts a graceful shutdown, and a second one exits immediately. On
+ * Windows they are Ctrl-C, Ctrl-Break, and the closing of the console.
  */
-function waitForSignal(logger: Logger): Promise<NodeJS.Signals> {
-  return new Promise((resolve) => {
-    let isStopping = false;
-    const onSignal = (signal: NodeJS.Signals): void => {
-      if (isStopping) {
-        startExitWatchdog();
-        logger.warn({ signal }, 'received a second signal, exiting');
-        process.exit(FAILED);
-      }
-      isStopping = true;
-      resolve(signal);
-    };
-    for (const signal of STOP_SIGNALS) process.on(signal, onSignal);
-  });
-}
+const STOP_SIGNALS = IS_WINDOWS ? ['SIGINT', 'SIGBREAK', 'SIGHUP'] : ['SIGTERM', 'SIGINT'];

@@ -1,6 +1,6 @@
 import { isAbsolute, relative, resolve, sep } from 'node:path';
 import { ConfigError } from './errors.js';
-import type { NameOf, OptionKey, OptionValues } from './options.js';
+import type { OptionNames, OptionValues } from './options.js';
 import { parseS3Url } from './urls.js';
 
 /** The backups that a cluster writes on a schedule. */
@@ -16,22 +16,22 @@ export interface BackupPlan {
 export const NO_RESTORE = 'none';
 
 /** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */
-const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
+export const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
 export type ScheduleKey = (typeof SCHEDULE_KEYS)[number];
 
 /** @throws ConfigError */
 export function resolveBackups(
   values: OptionValues,
   dataDir: string,
-  nameOf: NameOf,
+  names: OptionNames,
 ): { readonly backups: BackupPlan | null; readonly restoreFrom: string | null } {
   const { backupDir, backupIntervalMs: intervalMs, backupRetention: retention } = values;
   if (backupDir === null) return { backups: null, restoreFrom: values.restoreFrom };
   const isBucket = parseS3Url(backupDir) !== null;
   if (!isBucket && isInside(backupDir, dataDir)) {
     throw new ConfigError(
-      `${nameOf('backupDir')} ${backupDir} is inside ${nameOf('dataDir')} ${dataDir}: ` +
-        'backups would be lost with the data; use another directory',
+      `${names.backupDir} ${backupDir} is inside ${names.dataDir} ${dataDir}, ` +
+        'so the backups would be lost with the data; use another directory',
     );
   }
   const directory = isBucket ? backupDir.replace(/\/?$/, '/') : backupDir;
@@ -41,20 +41,6 @@ export function resolveBackups(
 }
 
 function isInside(path: string, directory: string): boolean {
-  const way = relative(resolve(directory), resolve(path));
-  return way.split(sep)[0] !== '..' && !isAbsolute(way);
-}
-
-/** Rejects a backup schedule without a destination. @throws ConfigError */
-export function requireBackupDir(
-  { backupDir }: OptionValues,
-  isGiven: (key: OptionKey) => boolean,
-  nameOf: NameOf,
-): void {
-  const given = SCHEDULE_KEYS.find(isGiven);
-  if (backupDir !== null || given === undefined) return;
-  throw new ConfigError(
-    `${nameOf(given)} is set, but no backups are written without ${nameOf('backupDir')}; ` +
-      'set it to a folder or to s3://BUCKET/PREFIX/',
-  );
+  const relativePath = relative(resolve(directory), resolve(path));
+  return relativePath.split(sep)[0] !== '..' && !isAbsolute(relativePath);
 }

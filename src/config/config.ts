@@ -1,6 +1,6 @@
 import type { Logger } from '../lib/logger.js';
 import { reloading } from '../tls/reloading.js';
-import { requireBackupDir } from './backups.js';
+import { SCHEDULE_KEYS } from './backups.js';
 import { checkDiscoveryFlags } from './discovery-srv.js';
 import { ConfigError } from './errors.js';
 import { readFeatureGates } from './feature-gates.js';
@@ -9,9 +9,11 @@ import { initialClusterText } from './initial-cluster.js';
 import type { Given } from './option.js';
 import {
   currentName,
-  type NameOf,
+  FLAG_NAMES,
+  mapOptions,
   type OptionKey,
-  optionKeys,
+  optionList,
+  type OptionNames,
   options,
   type OptionValues,
 } from './options.js';
@@ -22,7 +24,6 @@ import {
 } from './self-management.js';
 import {
   configWarnings,
-  flagOf,
   isSelfManaged,
   type LoadedConfig,
   type ProgramValues,
@@ -61,8 +62,7 @@ export function resolveOptions(
   { given, warnings }: GatheredOptions,
   stderrIsTerminal: boolean,
 ): LoadedConfig {
-  const values = readValues((key) => given.get(options[key].flag), flagOf);
-  const loaded = resolve(values, (key) => given.has(options[key].flag), flagOf, stderrIsTerminal);
+  const loaded = resolve((key) => given.get(options[key].flag), {}, FLAG_NAMES, stderrIsTerminal);
   return { ...loaded, warnings: [...warnings, ...loaded.warnings] };
 }
 
@@ -79,7 +79,7 @@ export function reloadingReplicaOptions(
 ): Promise<() => Promise<ReplicaOptions>> {
   const read = async (): Promise<ReplicaOptions> => {
     const { join, selfManagement } = resolveOptions(await gather(), false).config;
-    if (selfManagement === null) throw new ConfigError(`${configFile} does not set join any more`);
+    if (selfManagement === null) throw new ConfigError(`${configFile} no longer sets join`);
     return { join, voters: selfManagement.voters };
   };
   const messages = {
@@ -89,27 +89,31 @@ export function reloadingReplicaOptions(
   return reloading({ ...messages, files: [configFile], read, create: (same) => same }, logger);
 }
 
+/** @param direct values that replace the options, and are not parsed */
 function resolve(
-  values: OptionValues & ProgramValues,
-  isGiven: (key: OptionKey) => boolean,
-  nameOf: NameOf,
-  stderrIsTerminal: boolean,
+  find: (key: OptionKey) => Given | undefined,
+  direct: Partial<OptionValues> & ProgramValues,
+  names: OptionNames,
+  stderrIsTerminal = false,
 ): LoadedConfig {
-  requireBackupDir(values, isGiven, nameOf);
+  const parsed = mapOptions(({ key, read }) =>
+    read(find(key)?.text, find(key)?.place ?? names[key]),
+  );
+  const values = { ...(parsed as OptionValues), ...direct };
+  const isGiven = (key: OptionKey) => key in direct || find(key) !== undefined;
+  const schedule = SCHEDULE_KEYS.find(isGiven);
+  if (schedule !== undefined && values.backupDir === null) {
+    throw new ConfigError(
+      `${names[schedule]} is set, but no backups are written without ${names.backupDir}; ` +
+        'set it to a folder or to s3://BUCKET/PREFIX/',
+    );
+  }
   const isReplica = isSelfManaged(values);
   const secured = withTlsDefaults(values, isGiven);
-  const completed = isReplica ? withReplicaDefaults(secured, isGiven, nameOf) : secured;
-  const config = resolveConfig(completed, nameOf, stderrIsTerminal);
-  const ignored = selfManagementWarnings(isReplica, values, nameOf);
-  return { config, warnings: [...configWarnings(config, nameOf), ...ignored] };
-}
-
-function readValues(find: (key: OptionKey) => Given | undefined, nameOf: NameOf): OptionValues {
-  const entries = optionKeys.map((key) => {
-    const found = find(key);
-    return [key, options[key].read(found?.text, found?.place ?? nameOf(key))];
-  });
-  return Object.fromEntries(entries) as OptionValues;
+  const completed = isReplica ? withReplicaDefaults(secured, isGiven, names) : secured;
+  const config = resolveConfig(completed, names, stderrIsTerminal);
+  const ignored = selfManagementWarnings(isReplica, values, names);
+  return { config, warnings: [...configWarnings(config, names), ...ignored] };
 }
 
 /**
@@ -126,21 +130,19 @@ export type GivenByProgram = Readonly<Partial<Record<OptionKey, unknown>>>;
  */
 export function programConfig(
   given: GivenByProgram,
-  nameOf: NameOf,
+  formatName: (key: OptionKey) => string,
   program: ProgramValues = {},
 ): LoadedConfig {
-  const isEmpty = (value: unknown): boolean => Array.isArray(value) && value.length === 0;
-  const values = readValues((key) => {
-    const value = given[key];
-    const place = nameOf(key);
-    return value === undefined || isEmpty(value)
-      ? undefined
-      : { place, text: asText(value, options[key].kind.label, place) };
-  }, nameOf);
+  const names = mapOptions(({ key }) => formatName(key));
   // The text of a flag cannot express an empty list of URLs.
-  const empty = Object.fromEntries(Object.entries(given).filter(([, value]) => isEmpty(value)));
-  const isGiven = (key: OptionKey): boolean => given[key] !== undefined;
-  return resolve({ ...values, ...empty, ...program }, isGiven, nameOf, false);
+  const emptyLists = Object.fromEntries(
+    Object.entries(given).filter(([, value]) => Array.isArray(value) && value.length === 0),
+  );
+  const find = (key: OptionKey) => {
+    if (given[key] === undefined || key in emptyLists) return undefined;
+    return { place: names[key], text: asText(given[key], options[key].kind.label, names[key]) };
+  };
+  return resolve(find, { ...emptyLists, ...program }, names);
 }
 
 /** Converts a value to the text of a flag. */
@@ -174,14 +176,13 @@ export function effectiveOptions(
   { given }: GatheredOptions,
   config: ServerConfig,
 ): EffectiveOption[] {
-  return optionKeys.map((key) => {
-    const { flag, defaultText } = options[key];
+  return optionList.map(({ key, flag, defaultText }) => {
     const found = given.get(flag);
     if (found !== undefined) return { flag, value: found.text, source: found.place };
     // Omit the schedule if there is no backup location, because such a file would be rejected.
-    const isSchedule = key === 'backupIntervalMs' || key === 'backupRetention';
-    if (isSchedule && config.backups === null) return { flag, value: null, source: 'default' };
-    return { flag, value: derivedValue(key, config) ?? defaultText, source: 'default' };
+    const isOmitted = config.backups === null && SCHEDULE_KEYS.some((other) => other === key);
+    const value = isOmitted ? null : (derivedValue(key, config) ?? defaultText);
+    return { flag, value, source: 'default' };
   });
 }
 

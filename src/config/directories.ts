@@ -12,26 +12,26 @@ export function directoriesOf({ dataDir, walDir }: Directories): string[] {
   return walDir === null ? [dataDir] : [dataDir, walDir];
 }
 
+const NOT_WRITABLE = 'is not writable for this user; change its owner';
+
+/** The explanations for the error codes of the system. */
+const PROBLEMS: Readonly<Record<string, string>> = {
+  EEXIST: 'is a file; use a directory, or remove the file',
+  ENOTDIR: 'cannot be created because a parent is a file; use another directory',
+  EACCES: NOT_WRITABLE,
+  EPERM: NOT_WRITABLE,
+  EROFS: 'is on a read-only file system; use another directory',
+};
+
 /** Creates the data directory if necessary, and checks that it is writable. @throws ConfigError */
 export function prepareDataDir(path: string, option = '--data-dir'): void {
   try {
     makeDirectory(path);
     accessSync(path, constants.R_OK | constants.W_OK | constants.X_OK);
   } catch (thrown) {
-    throw new ConfigError(`${option} ${path} ${reasonOf(thrown as NodeJS.ErrnoException, path)}`);
+    const { code = '', message } = thrown as NodeJS.ErrnoException;
+    throw new ConfigError(`${option} ${path} ${PROBLEMS[code] ?? `cannot be used: ${message}`}`);
   }
-}
-
-function reasonOf(failure: NodeJS.ErrnoException, path: string): string {
-  if (failure.code === 'EEXIST' && !statSync(path).isDirectory()) {
-    return 'is a file; use a directory, or remove the file';
-  }
-  if (failure.code === 'ENOTDIR') return 'a parent is a file; use another directory';
-  if (failure.code === 'EACCES' || failure.code === 'EPERM') {
-    return 'is not writable for this user; change its owner';
-  }
-  if (failure.code === 'EROFS') return 'is on a read-only file system; use another directory';
-  return `cannot be used: ${failure.message}`;
 }
 
 /** Whether other users can access the directory. It contains keys, values and password hashes. */

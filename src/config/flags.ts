@@ -1,4 +1,4 @@
-import { nearest } from './names.js';
+import { didYouMean } from './names.js';
 import { boolean, type Given } from './option.js';
 import { currentName, environmentName, findOption, optionFlags } from './options.js';
 import { isUnsupportedBoolean } from './unsupported.js';
@@ -36,14 +36,12 @@ export function etcdVariables({ given }: GatheredOptions): string[] {
  * are set by Kubernetes for a Service named raftkv or etcd, come from etcd's images, or are set by
  * `watch` and `lock` for the program that they run.
  */
-const OTHER_VARIABLES = new RegExp(
-  [
-    '^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$',
-    '^RAFTKV_(CACERT|CERT|CERT_DIR|KEY|INSECURE_.*|USER|PASSWORD|AUTH_JWT_TOKEN)$',
-    '^(RAFTKV|ETCD)_(SERVICE|PORT)(_.*)?$',
-    '^ETCD_(VERSION|VER|UNSUPPORTED_ARCH|(WATCH|LOCK)_.*)$',
-  ].join('|'),
-);
+const OTHER_VARIABLES = [
+  /^RAFTKV_(ENDPOINTS|DIAL_TIMEOUT|COMMAND_TIMEOUT|WRITE_OUT|HEX|WATCH_.*)$/,
+  /^RAFTKV_(CACERT|CERT|CERT_DIR|KEY|INSECURE_.*|USER|PASSWORD|AUTH_JWT_TOKEN)$/,
+  /^(RAFTKV|ETCD)_(SERVICE|PORT)(_.*)?$/,
+  /^ETCD_(VERSION|VER|UNSUPPORTED_ARCH|(WATCH|LOCK)_.*)$/,
+];
 
 /**
  * Reads the variables RAFTKV_* and, for users migrating from etcd, ETCD_*, by flag name. RAFTKV_*
@@ -55,19 +53,13 @@ export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions
   const warnings: string[] = [];
   for (const [place, text] of Object.entries(environment)) {
     const [, prefix, name = ''] = /^(RAFTKV|ETCD)_(.*)/.exec(place) ?? [];
-    if (!prefix || !text || OTHER_VARIABLES.test(place)) continue;
+    if (!prefix || !text || OTHER_VARIABLES.some((other) => other.test(place))) continue;
     const flag = currentName(name.toLowerCase().replaceAll('_', '-'));
     if (isBooleanFlag(flag) !== undefined) {
       (prefix === 'ETCD' ? etcd : own).set(flag, { place, text });
     } else {
-      const meant = nearest(environmentName(flag), FLAGS.map(environmentName))?.replace(
-        'RAFTKV',
-        prefix,
-      );
-      warnings.push(
-        'unknown environment variable ' +
-          `${place}${meant === undefined ? '' : `; did you mean ${meant}?`}`,
-      );
+      const known = FLAGS.map((other) => environmentName(other, prefix));
+      warnings.push(`unknown environment variable ${place}${didYouMean(place, known)}`);
     }
   }
   return { given: new Map([...etcd, ...own]), warnings };

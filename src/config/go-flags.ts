@@ -16,13 +16,12 @@ const UNIT_MS: Readonly<Record<string, number>> = {
  */
 export function parseGoDuration(text: string): number | null {
   if (/^[+-]?0$/.test(text)) return 0;
-  const whole = /^([+-]?)((?:(?:\d+\.?\d*|\.\d+)(?:ns|us|µs|ms|s|m|h))+)$/.exec(text);
-  if (whole === null) return null;
+  if (!/^[+-]?((\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h))+$/.test(text)) return null;
   let totalMs = 0;
-  for (const part of (whole[2] ?? '').matchAll(/(\d+\.?\d*|\.\d+)(ns|us|µs|ms|s|m|h)/g)) {
-    totalMs += Number(part[1]) * (UNIT_MS[part[2] ?? ''] ?? NaN);
+  for (const [, count, unit = ''] of text.matchAll(/([\d.]+)([a-zµ]+)/g)) {
+    totalMs += Number(count) * (UNIT_MS[unit] ?? NaN);
   }
-  return whole[1] === '-' ? -totalMs : totalMs;
+  return text.startsWith('-') ? -totalMs : totalMs;
 }
 
 /** Formats 0 or more milliseconds in Go's notation, exact to the nanosecond: `1.474133ms`. */
@@ -30,29 +29,17 @@ export function formatGoDuration(ms: number): string {
   const nanoseconds = Math.round(ms * 1e6);
   if (nanoseconds === 0) return '0s';
   if (nanoseconds < 1e3) return `${nanoseconds}ns`;
-  if (nanoseconds < 1e6) return `${decimal(nanoseconds, 3)}µs`;
-  if (nanoseconds < 1e9) return `${decimal(nanoseconds, 6)}ms`;
+  if (nanoseconds < 1e6) return `${nanoseconds / 1e3}µs`;
+  if (nanoseconds < 1e9) return `${nanoseconds / 1e6}ms`;
   const minutes = Math.floor(nanoseconds / 6e10);
-  const seconds = `${decimal(nanoseconds % 6e10, 9)}s`;
+  const seconds = `${(nanoseconds % 6e10) / 1e9}s`;
   if (minutes === 0) return seconds;
   const hours = Math.floor(minutes / 60);
   return hours === 0 ? `${minutes}m${seconds}` : `${hours}h${minutes % 60}m${seconds}`;
 }
 
-/** `count` divided by 10^places, exactly, without trailing zeros. */
-function decimal(count: number, places: number): string {
-  const digits = String(count).padStart(places + 1, '0');
-  return `${digits.slice(0, -places)}.${digits.slice(-places)}`.replace(/\.?0+$/, '');
-}
-
-/** Underscores are permitted between digits: `1_000`. */
-const FORMS: readonly (readonly [form: RegExp, prefix: string])[] = [
-  [/^0x(_?[0-9a-f])+$/i, '0x'],
-  [/^0b(_?[01])+$/i, '0b'],
-  [/^0o(_?[0-7])+$/i, '0o'],
-  [/^0(_?[0-7])+$/, '0o'],
-  [/^(0|[1-9](_?\d)*)$/, ''],
-];
+/** Hexadecimal, binary, octal or decimal. Underscores are permitted between digits: `1_000`. */
+const INTEGER = /^[+-]?(0x(_?[\da-f])+|0b(_?[01])+|0o?(_?[0-7])+|0|[1-9](_?\d)*)$/i;
 
 /**
  * Parses an integer as Go's flag package does: `16`, `0x10`, `0b1`, `0o17`, `017`, `1_000`,
@@ -60,15 +47,11 @@ const FORMS: readonly (readonly [form: RegExp, prefix: string])[] = [
  * exceeds 2^53.
  */
 export function parseGoInteger(text: string): number | null {
-  const [, sign = '', digits = ''] = /^([+-]?)(.*)$/s.exec(text) ?? [];
-  for (const [form, prefix] of FORMS) {
-    if (!form.test(digits)) continue;
-    const bare = digits.replaceAll('_', '').replace(/^0[xbo]/i, '');
-    const value = Number(BigInt(prefix + bare));
-    if (!Number.isSafeInteger(value)) return null;
-    return sign === '-' && value !== 0 ? -value : value;
-  }
-  return null;
+  if (!INTEGER.test(text)) return null;
+  // JavaScript needs `0o` in front of an octal number.
+  const value = Number(text.replaceAll(/[+_-]/g, '').replace(/^0(?=\d)/, '0o'));
+  if (!Number.isSafeInteger(value)) return null;
+  return text.startsWith('-') && value !== 0 ? -value : value;
 }
 
 /**
@@ -78,9 +61,17 @@ export function parseGoInteger(text: string): number | null {
  * @throws ConfigError if no entry remains
  */
 export function splitList(text: string, option: string): string[] {
-  const entries = text.split(',').map((entry) => entry.trim());
-  if (entries.some((entry) => entry !== '')) return entries.filter((entry) => entry !== '');
+  const entries = nonEmptyParts(text, ',');
+  if (entries.length > 0) return entries;
   throw new ConfigError(
     `${option}: "${text}" has only empty entries; add one, or remove the option`,
   );
+}
+
+/** Splits a text, trims the parts, and drops the empty ones. */
+export function nonEmptyParts(text: string, separator: string): string[] {
+  return text
+    .split(separator)
+    .map((part) => part.trim())
+    .filter(Boolean);
 }

@@ -19,18 +19,18 @@ export function parseInitialCluster(text: string, option = '--initial-cluster'):
   const members = new Map<string, string[]>();
   const ownerByUrl = new Map<string, string>();
   for (const part of splitList(text, option)) {
-    const equals = part.indexOf('=');
-    const name = part.slice(0, Math.max(equals, 0));
+    const [, name = '', urlText = ''] = /^(.*?)=(.*)/s.exec(part) ?? [];
     if (name === '') {
       throw new ConfigError(`${option}: expected name=http://host:port entries, found "${part}"`);
     }
-    const { url } = parseUrl(option, part.slice(equals + 1));
+    const { url } = parseUrl(option, urlText);
     const owner = ownerByUrl.get(url);
-    if (owner === name) {
-      throw new ConfigError(`${option}: ${name}=${url} is listed twice; list it once`);
-    }
     if (owner !== undefined) {
-      throw new ConfigError(`${option}: ${owner} and ${name} have the same URL ${url}`);
+      throw new ConfigError(
+        owner === name
+          ? `${option}: ${name}=${url} is listed twice; list it once`
+          : `${option}: ${owner} and ${name} have the same URL ${url}`,
+      );
     }
     members.set(name, [...(members.get(name) ?? []), url]);
     ownerByUrl.set(url, name);
@@ -52,9 +52,7 @@ export interface IdentifiedMember extends InitialMember {
  * peer URLs and the cluster token. All members compute the same ids from the same flags.
  */
 export function memberIdOf(peerURLs: readonly string[], clusterToken: string): bigint {
-  const hash = createHash('sha1');
-  for (const url of peerURLs.toSorted()) hash.update(url);
-  return hash.update(clusterToken).digest().readBigUInt64BE(0);
+  return hashToId(peerURLs.toSorted().join('') + clusterToken);
 }
 
 /**
@@ -62,13 +60,12 @@ export function memberIdOf(peerURLs: readonly string[], clusterToken: string): b
  * ids.
  */
 export function clusterIdOf(memberIds: readonly bigint[]): bigint {
-  const hash = createHash('sha1');
-  const bytes = Buffer.alloc(8);
-  for (const id of memberIds.toSorted((a, b) => (a < b ? -1 : a > b ? 1 : 0))) {
-    bytes.writeBigUInt64BE(id);
-    hash.update(bytes);
-  }
-  return hash.digest().readBigUInt64BE(0);
+  const hex = memberIds.map((id) => id.toString(16).padStart(16, '0'));
+  return hashToId(Buffer.from(hex.sort().join(''), 'hex'));
+}
+
+function hashToId(data: string | Buffer): bigint {
+  return createHash('sha1').update(data).digest().readBigUInt64BE();
 }
 
 /** Returns the members in ascending order of their ids. */

@@ -1,25 +1,19 @@
-/** The known name most similar to `given`, or undefined if none is similar. */
-export function nearest(given: string, known: Iterable<string>): string | undefined {
+/** Suggests the known name most similar to `given`: `; did you mean --name?`. Empty if none is. */
+export function didYouMean(given: string, known: Iterable<string>, prefix = ''): string {
   // Up to a third of the letters may differ. A lower limit misses typos, a higher one gives wrong
   // suggestions.
   let best = Math.max(2, Math.floor(given.length / 3)) + 1;
-  let found: string | undefined;
+  let advice = '';
   for (const name of known) {
     // Two changes turn a word of three letters into almost any other.
     if (given.length <= 3 && given[0] !== name[0]) continue;
     const distance = editDistance(given, name);
     if (distance < best) {
       best = distance;
-      found = name;
+      advice = `; did you mean ${prefix}${name}?`;
     }
   }
-  return found;
-}
-
-/** `; did you mean --name?`, or nothing. */
-export function didYouMean(given: string, known: Iterable<string>, prefix = ''): string {
-  const name = nearest(given, known);
-  return name === undefined ? '' : `; did you mean ${prefix}${name}?`;
+  return advice;
 }
 
 /** Levenshtein distance: the number of letters to insert, remove or replace. */

@@ -14,19 +14,24 @@ export const DAY = 86_400_000;
  * An option of `raftkv server`. Its flag, environment variable, configuration file key, help and
  * documentation are all derived from this definition.
  */
-export interface Option<T> {
-  /** The name in etcd, if etcd has the option. */
-  readonly flag: string;
+export interface Definition {
+  /**
+   * The name in etcd, if etcd has the option. By default it is the key without its unit, such as
+   * `shutdown-grace` for `shutdownGraceMs`.
+   */
+  readonly flag?: string;
   readonly kind: Kind<unknown>;
   /**
    * The default, as a user would write it. If this is null, the value is null unless it is given,
-   * and `resolveConfig` may derive it from other options.
+   * and `resolveConfig` may derive it from other options. If it is omitted, the default is false
+   * for a boolean and the empty string otherwise.
    */
-  readonly defaultText: string | null;
+  readonly defaultText?: string | null;
   readonly help: string;
-  /** @param place where the text comes from, for error messages. @throws ConfigError */
-  read(this: void, text: string | undefined, place: string): T;
 }
+
+/** Definitions by key. The key is also the name of the option in `startNode`. */
+export type Definitions = Readonly<Record<string, Definition>>;
 
 /** A value as it was given, and where. */
 export interface Given {
@@ -40,28 +45,32 @@ export interface Kind<T> {
   /** For the help. Choices are separated by `|`. */
   readonly label: string;
   /** @param option the name of the option, for error messages. @throws ConfigError */
-  parse(text: string, option: string): T;
+  readonly parse: (text: string, option: string) => T;
 }
 
-interface Definition<T, Default> extends Pick<Option<T>, 'flag' | 'help'> {
-  readonly kind: Kind<T>;
-  /** If omitted, the default is false for a boolean and the empty string otherwise. */
-  readonly defaultText?: Default;
-}
-
-export function option<T>(definition: Definition<T, string>): Option<T>;
-export function option<T>(definition: Definition<T, null>): Option<T | null>;
-export function option<T>({
-  flag,
-  kind,
-  defaultText = kind === boolean ? 'false' : '',
-  help,
-}: Definition<T, string | null>): Option<T | null> {
-  const read = (text: string | undefined, place: string): T | null => {
-    const given = text ?? defaultText;
-    return given === null ? null : kind.parse(given, place);
+/**
+ * A kind that reports all invalid texts with the same error.
+ *
+ * @param expected describes the valid texts
+ * @param read returns undefined for an invalid text
+ */
+function checked<T>(
+  label: string,
+  expected: string,
+  read: (text: string) => T | undefined,
+): Kind<T> {
+  return {
+    label,
+    parse(given, name) {
+      const value = read(given);
+      if (value !== undefined) return value;
+      throw new ConfigError(`${name}: expected ${expected}, found "${given}"`);
+    },
   };
-  return { flag, kind, defaultText, help, read };
+}
+
+function inRange(value: number | null, least: number, most: number) {
+  return value !== null && value >= least && value <= most ? value : undefined;
 }
 
 export const text: Kind<string> = { label: 'text', parse: (given) => given };
@@ -83,53 +92,33 @@ export const backupLocation: Kind<string | null> = {
   },
 };
 
-export const hostAndPort: Kind<string> = {
-  label: 'host:port',
-  parse(given, name) {
-    if (/^\S+:\d+$/.test(given)) return given;
-    throw new ConfigError(
-      `${name}: expected a host and a port such as localhost:4317, found "${given}"`,
-    );
-  },
-};
+export const hostAndPort = checked(
+  'host:port',
+  'a host and a port such as localhost:4317',
+  (given) => /^\S+:\d+$/.exec(given)?.[0],
+);
 
-export const boolean: Kind<boolean> = {
-  label: 'true|false',
-  parse(given, name) {
-    if (/^(1|t|true)$/i.test(given)) return true;
-    if (/^(0|f|false)$/i.test(given)) return false;
-    throw new ConfigError(`${name}: expected true or false, found "${given}"`);
-  },
-};
+export const boolean = checked('true|false', 'true or false', (given) => {
+  if (/^(1|t|true)$/i.test(given)) return true;
+  return /^(0|f|false)$/i.test(given) ? false : undefined;
+});
 
 export function wholeNumber(least = -Infinity, most = Number.MAX_SAFE_INTEGER): Kind<number> {
   const bounds = least === -Infinity ? '' : ` from ${least} to ${most}`;
-  return {
-    label: 'number',
-    parse(given, name) {
-      const value = parseGoInteger(given) ?? NaN;
-      if (value >= least && value <= most) return value;
-      throw new ConfigError(`${name}: expected a whole number${bounds}, found "${given}"`);
-    },
-  };
+  return checked('number', `a whole number${bounds}`, (given) =>
+    inRange(parseGoInteger(given), least, most),
+  );
 }
 
 /** A number of bytes, or a quantity as in Kubernetes, with an optional B: 4Gi, 4GiB, 500M. */
 export function size(leastBytes = -Infinity): Kind<number> {
-  return {
-    label: 'size',
-    parse(given, name) {
-      const [, number, prefix, binary] =
-        /^(\d+(?:\.\d+(?! ?B?$))?) ?(?:([kKMGT])(i)?B?|B)$/.exec(given) ?? [];
-      const power = prefix === undefined ? 0 : 1 + 'KMGT'.indexOf(prefix.toUpperCase());
-      const unitBytes = (binary === undefined ? 1000 : 1024) ** power;
-      const bytes = parseGoInteger(given) ?? Math.round(Number(number) * unitBytes);
-      if (Number.isSafeInteger(bytes) && bytes >= leastBytes) return bytes;
-      throw new ConfigError(
-        `${name}: expected a size such as 1048576, 512Mi, 4GiB or 2GB, found "${given}"`,
-      );
-    },
-  };
+  return checked('size', 'a size such as 1048576, 512Mi, 4GiB or 2GB', (given) => {
+    const [, number, prefix = 'B', binary] =
+      /^(\d+(?:\.\d+(?! ?B?$))?) ?(?:([kKMGT])(i)?B?|B)$/.exec(given) ?? [];
+    const unitBytes = (binary ? 1024 : 1000) ** 'BKMGT'.indexOf(prefix.toUpperCase());
+    const bytes = parseGoInteger(given) ?? Math.round(Number(number) * unitBytes);
+    return inRange(bytes, leastBytes, Number.MAX_SAFE_INTEGER);
+  });
 }
 
 export const voterCount: Kind<number> = {
@@ -143,30 +132,18 @@ export const voterCount: Kind<number> = {
 };
 
 /** A zone name may be as long as a DNS name, so that a machine's name fits. Empty means no zone. */
-export const zoneName: Kind<string> = {
-  label: 'text',
-  parse(given, name) {
-    if (/^[\w.:/-]{0,253}$/.test(given)) return given;
-    throw new ConfigError(
-      `${name}: expected at most 253 letters, digits and . _ - : / such as eu-west-1a, ` +
-        `found "${given}"`,
-    );
-  },
-};
+export const zoneName = checked(
+  'text',
+  'at most 253 letters, digits and . _ - : / such as eu-west-1a',
+  (given) => /^[\w.:/-]{0,253}$/.exec(given)?.[0],
+);
 
 /** A duration such as 10s. In milliseconds. */
 export function duration(leastMs: number, mostMs: number, read = parseGoDuration): Kind<number> {
-  return {
-    label: 'duration',
-    parse(given, name) {
-      const valueMs = read(given) ?? NaN;
-      if (valueMs >= leastMs && valueMs <= mostMs) return valueMs;
-      const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
-      throw new ConfigError(
-        `${name}: expected a duration such as 500ms, 10s or 2h, ${bounds}, found "${given}"`,
-      );
-    },
-  };
+  const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
+  return checked('duration', `a duration such as 500ms, 10s or 2h, ${bounds}`, (given) =>
+    inRange(read(given), leastMs, mostMs),
+  );
 }
 
 /** A number of milliseconds or a duration. It is used for etcd's two Raft intervals. */
@@ -177,14 +154,9 @@ export function milliseconds(leastMs: number, mostMs: number): Kind<number> {
 
 export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
   const shown = choices.filter((choice) => choice !== '');
-  return {
-    label: shown.join('|'),
-    parse(given, name) {
-      const choice = choices.find((candidate) => candidate === given);
-      if (choice !== undefined) return choice;
-      throw new ConfigError(`${name}: expected ${shown.join(' or ')}, found "${given}"`);
-    },
-  };
+  return checked(shown.join('|'), shown.join(' or '), (given) =>
+    choices.find((choice) => choice === given),
+  );
 }
 
 /** As in etcd, capital letters are accepted too. raftkv logs nothing at the level panic. */
@@ -246,24 +218,19 @@ const DEFAULT_ROTATION = {
 };
 export type LogRotation = Readonly<typeof DEFAULT_ROTATION>;
 
-export const logRotation: Kind<LogRotation> = {
-  label: 'JSON',
-  parse(given, name) {
+export const logRotation = checked(
+  'JSON',
+  `JSON such as ${JSON.stringify(DEFAULT_ROTATION)}`,
+  (given): LogRotation | undefined => {
     try {
       // Go's JSON decoder ignores case.
-      const found = JSON.parse(given || '{}') as Record<string, unknown>;
-      const entries = Object.entries(found).map(
-        ([key, value]) => [key.toLowerCase(), value] as const,
-      );
-      const isRight = entries.every(
+      const found = JSON.parse(given.toLowerCase() || '{}') as object;
+      const isValid = Object.entries(found).every(
         ([key, value]) => typeof value === typeof DEFAULT_ROTATION[key as keyof LogRotation],
       );
-      if (isRight) return { ...DEFAULT_ROTATION, ...Object.fromEntries(entries) };
+      return isValid ? { ...DEFAULT_ROTATION, ...found } : undefined;
     } catch {
-      // The same error as for other wrong values.
+      return undefined;
     }
-    throw new ConfigError(
-      `${name}: expected JSON such as ${JSON.stringify(DEFAULT_ROTATION)}, found "${given}"`,
-    );
   },
-};
+);

@@ -3,10 +3,10 @@ import { cluster, consensus, member, selfManagement } from './groups/cluster.js'
 import { logging, tracing } from './groups/logging.js';
 import { maintenance } from './groups/maintenance.js';
 import { auth, security } from './groups/security.js';
-import type { Option } from './option.js';
+import { boolean, type Definition } from './option.js';
 
 /** The options of `raftkv server`, grouped and ordered as in the help. */
-export const groups = {
+const groups = {
   Member: member,
   Cluster: cluster,
   'Self-managed cluster': selfManagement,
@@ -20,7 +20,7 @@ export const groups = {
   Tracing: tracing,
 };
 
-export const options = {
+const definitions = {
   ...member,
   ...cluster,
   ...selfManagement,
@@ -34,14 +34,60 @@ export const options = {
   ...tracing,
 };
 
-export type OptionKey = keyof typeof options;
+export type OptionKey = keyof typeof definitions;
+
+type DefinedValue<Defined extends Definition> =
+  ReturnType<Defined['kind']['parse']> | (Defined extends { defaultText: null } ? null : never);
 
 /** The values of all options before `resolveConfig` checks them together. */
-export type OptionValues = {
-  readonly [Key in OptionKey]: (typeof options)[Key] extends Option<infer Value> ? Value : never;
+export type OptionValues = { readonly [Key in OptionKey]: DefinedValue<(typeof definitions)[Key]> };
+
+/** A definition with its defaults filled in. */
+interface Option<Value = unknown> extends Required<Definition> {
+  readonly key: OptionKey;
+  /** Its heading in the help. */
+  readonly group: string;
+  /** @param place where the text comes from, for error messages. @throws ConfigError */
+  readonly read: (text: string | undefined, place: string) => Value;
+}
+
+function toOption(group: string, key: OptionKey): Option {
+  const {
+    flag = key
+      .replace(/(Ms|Seconds)$/, '')
+      .replaceAll(/[A-Z]/g, '-$&')
+      .toLowerCase(),
+    kind,
+    defaultText = kind === boolean ? 'false' : '',
+    help,
+  }: Definition = definitions[key];
+  const read = (text = defaultText, place: string) =>
+    text === null ? null : kind.parse(text, place);
+  return { key, group, flag, kind, defaultText, help, read };
+}
+
+/** All options, in the order of the help. */
+export const optionList = Object.entries(groups).flatMap(([group, members]) =>
+  Object.keys(members).map((key) => toOption(group, key as OptionKey)),
+);
+
+export const optionKeys = optionList.map(({ key }) => key);
+export const optionFlags = optionList.map(({ flag }) => flag);
+
+/** Returns an object with a property for each option. */
+export function mapOptions<T>(convert: (option: Option) => T) {
+  const entries = optionList.map((option) => [option.key, convert(option)]);
+  return Object.fromEntries(entries) as Record<OptionKey, T>;
+}
+
+export const options = mapOptions((option) => option) as {
+  readonly [Key in OptionKey]: Option<OptionValues[Key]>;
 };
 
-export const optionKeys = Object.keys(options) as OptionKey[];
+/** The names of the options in messages, which are flags or the properties of `startNode`. */
+export type OptionNames = Readonly<Record<OptionKey, string>>;
+
+export const FLAG_NAMES: OptionNames = mapOptions(({ flag }) => `--${flag}`);
 
 /** Names of flags and keys in earlier versions of etcd. */
 const FORMER_NAMES = new Map([
@@ -55,19 +101,13 @@ export function currentName(flag: string): string {
   return FORMER_NAMES.get(name) ?? name;
 }
 
-const optionByFlag = new Map(Object.values(options).map((option) => [option.flag, option]));
-
-export const optionFlags = [...optionByFlag.keys()];
-
 /** @param flag its current or a former name */
-export function findOption(flag: string): Option<unknown> | undefined {
-  return optionByFlag.get(currentName(flag));
+export function findOption(flag: string): Option | undefined {
+  const name = currentName(flag);
+  return optionList.find((option) => option.flag === name);
 }
 
 /** `--data-dir` is RAFTKV_DATA_DIR in the environment. */
-export function environmentName(flag: string): string {
-  return `RAFTKV_${flag.toUpperCase().replaceAll('-', '_')}`;
+export function environmentName(flag: string, prefix = 'RAFTKV'): string {
+  return `${prefix}_${flag.toUpperCase().replaceAll('-', '_')}`;
 }
-
-/** The name of an option in error messages: a flag, or a property of the options of `startNode`. */
-export type NameOf = (key: OptionKey) => string;

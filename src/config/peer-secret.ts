@@ -7,7 +7,8 @@ import { PeerSecret, type Secrets } from '../tls/peer-secret.js';
 import type { TlsPlan } from '../tls/port-tls.js';
 import { readablePath, unreadable } from './credentials.js';
 import { ConfigError } from './errors.js';
-import type { NameOf, OptionValues } from './options.js';
+import { nonEmptyParts } from './go-flags.js';
+import type { OptionNames, OptionValues } from './options.js';
 import { type HostPort, isLoopback } from './urls.js';
 
 const MIN_CHARACTERS = 32;
@@ -41,8 +42,7 @@ export async function openPeerSecret(
 }
 
 function parse(text: string, shown: string): Secrets {
-  const lines = text.split('\n').map((line) => line.trim());
-  const secrets = lines.filter((line) => line !== '');
+  const secrets = nonEmptyParts(text, '\n');
   const [first, second, third] = secrets;
   if (first === undefined) {
     throw new ConfigError(`${shown} is empty; create a secret with: openssl rand -hex 32`);
@@ -78,7 +78,7 @@ export interface PeerPort extends SecretOptions {
  */
 export function unprotectedPeerUrl(
   { listenPeerUrls, peerTls, peerSecret, peerSecretFile, peerSecretOptional }: PeerPort,
-  nameOf: NameOf,
+  names: OptionNames,
 ): { readonly url: string; readonly remedy: string } | null {
   const open = listenPeerUrls.find(
     ({ host, isSecure, socketPath }) =>
@@ -87,8 +87,8 @@ export function unprotectedPeerUrl(
   const hasSecret = peerSecretFile !== null || peerSecret !== undefined;
   if (open === undefined || (hasSecret && !peerSecretOptional)) return null;
   const remedy = hasSecret
-    ? `remove ${nameOf('peerSecretOptional')} when all members have the secret`
-    : `set ${nameOf('peerSecretFile')}, or use TLS with ${nameOf('peerClientCertAuth')}`;
+    ? `remove ${names.peerSecretOptional} when all members have the secret`
+    : `set ${names.peerSecretFile}, or use TLS with ${names.peerClientCertAuth}`;
   return { url: open.url, remedy };
 }
 
@@ -96,23 +96,18 @@ export function unprotectedPeerUrl(
  * Warns when anybody who reaches the peer port could act as a member, and when other users can read
  * the secret.
  */
-export function peerSecretWarnings(port: PeerPort, nameOf: NameOf): string[] {
-  const { peerSecretFile } = port;
-  const warnings: string[] = [];
-  const open = unprotectedPeerUrl(port, nameOf);
+export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterable<string> {
+  const open = unprotectedPeerUrl(port, names);
   if (open !== null) {
-    warnings.push(
-      `${nameOf('listenPeerUrls')} ${open.url}: anybody who reaches this port can act as a ` +
-        `member, and so read and change all data; ${open.remedy}`,
+    yield (
+      `${names.listenPeerUrls} ${open.url}: anybody who reaches this port can act as a ` +
+      `member, and so read and change all data; ${open.remedy}`
     );
   }
-  if (peerSecretFile !== null && isReadableByOthers(peerSecretFile)) {
-    warnings.push(
-      `${nameOf('peerSecretFile')} ${peerSecretFile} is accessible to other users; ` +
-        `run chmod 600 ${peerSecretFile}`,
-    );
+  const path = port.peerSecretFile;
+  if (path !== null && isReadableByOthers(path)) {
+    yield `${names.peerSecretFile} ${path} is accessible to other users; run chmod 600 ${path}`;
   }
-  return warnings;
 }
 
 /** Group access is allowed, because containers often get their secrets that way. */

@@ -1,9 +1,9 @@
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import { ConfigError } from './errors.js';
-import { type NameOf, type OptionKey, options, type OptionValues } from './options.js';
+import { type OptionNames, type OptionKey, options, type OptionValues } from './options.js';
 import { type PeerPort, unprotectedPeerUrl } from './peer-secret.js';
-import { type HostPort, isLoopback, parseUrl } from './urls.js';
+import { type HostPort, isLoopback, parseUrl, tcpUrl } from './urls.js';
 
 const PEER_PORT = 2380;
 
@@ -44,9 +44,9 @@ export function parseAddress(option: string, text: string, isSecure = false): Ho
 export function withReplicaDefaults(
   values: OptionValues,
   isGiven: (key: OptionKey) => boolean,
-  nameOf: NameOf,
+  names: OptionNames,
 ): OptionValues {
-  const addresses = values.join.map((text) => parseAddress(nameOf('join'), text));
+  const addresses = values.join.map((text) => parseAddress(names.join, text));
   const listenPeerUrls = isGiven('listenPeerUrls')
     ? values.listenPeerUrls
     : [defaultListenUrl(values, addresses)];
@@ -66,22 +66,21 @@ function defaultListenUrl(values: OptionValues, addresses: readonly HostPort[]):
   const like = values.initialAdvertisePeerUrls?.[0] ?? addresses[0];
   const isLocal = addresses.length > 0 && addresses.every(({ host }) => isLoopback(host));
   const hasTls = values.peerCertFile !== null || values.peerAutoTls;
-  const address = `${isLocal ? '127.0.0.1' : '0.0.0.0'}:${like?.port || PEER_PORT}`;
-  return parseAddress('', address, hasTls);
+  return tcpUrl(isLocal ? '127.0.0.1' : '0.0.0.0', like?.port || PEER_PORT, hasTls);
 }
 
 /** @throws ConfigError if an unauthenticated peer could join, or if no replica could join */
-export function selfManagementOf(
+export function resolveSelfManagement(
   values: OptionValues & PeerPort,
-  nameOf: NameOf,
+  names: OptionNames,
 ): SelfManagementConfig {
   if (values.listenPeerUrls.length === 0) {
-    throw new ConfigError(`${nameOf('join')} needs a URL in ${nameOf('listenPeerUrls')}`);
+    throw new ConfigError(`${names.join} needs a URL in ${names.listenPeerUrls}`);
   }
-  const open = unprotectedPeerUrl(values, nameOf);
+  const open = unprotectedPeerUrl(values, names);
   if (open !== null) {
     throw new ConfigError(
-      `${nameOf('join')}: anybody who reaches ${open.url} could join the cluster, ` +
+      `${names.join}: anybody who reaches ${open.url} could join the cluster, ` +
         `and so read and change all data; ${open.remedy}`,
     );
   }
@@ -93,13 +92,13 @@ export function selfManagementOf(
 export function selfManagementWarnings(
   isSelfManaged: boolean,
   values: OptionValues,
-  nameOf: NameOf,
+  names: OptionNames,
 ): string[] {
   const ignored: readonly OptionKey[] = isSelfManaged
     ? ['initialCluster', 'initialClusterState', 'initialClusterToken', 'maxLearners']
     : ['voters', 'allowBootstrap', 'lostCluster', 'leaveOnStop'];
-  const condition = `${isSelfManaged ? 'with' : 'without'} ${nameOf('join')}`;
+  const condition = `${isSelfManaged ? 'with' : 'without'} ${names.join}`;
   const isChanged = (key: OptionKey) =>
     !isDeepStrictEqual(values[key], options[key].read(undefined, ''));
-  return ignored.filter(isChanged).map((key) => `${nameOf(key)} has no effect ${condition}`);
+  return ignored.filter(isChanged).map((key) => `${names[key]} has no effect ${condition}`);
 }

@@ -6,10 +6,10 @@ import { ConfigError, valueOrConfigError } from './errors.js';
 import { parseGoDuration } from './go-flags.js';
 import { MIN_PROGRESS_INTERVAL_MS } from './groups/clients.js';
 import { DEFAULT_QUOTA_BYTES, DEFAULT_RETENTION_HOURS, GIB } from './groups/maintenance.js';
-import { type IdentifiedMember, identifyCluster } from './initial-cluster.js';
-import { type NameOf, options, type OptionValues } from './options.js';
+import { type IdentifiedMember, identifyCluster, memberIdOf } from './initial-cluster.js';
+import { FLAG_NAMES, type OptionNames, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
-import { type SelfManagementConfig, selfManagementOf } from './self-management.js';
+import { resolveSelfManagement, type SelfManagementConfig } from './self-management.js';
 import { tlsPlans, tlsWarnings } from './tls.js';
 import {
   advertised,
@@ -116,25 +116,20 @@ const MIN_RETENTION_MS = 1_000;
 const MAX_RETENTION_MS = 200 * 366 * 24 * HOUR_MS;
 const DEFAULT_RETENTION = { periodic: `${DEFAULT_RETENTION_HOURS}h`, revision: '0' } as const;
 
-/** The name of an option on the command line. */
-export const flagOf: NameOf = (key) => `--${options[key].flag}`;
-
 /** Derives the options that were not given, and checks all of them together. @throws ConfigError */
 export function resolveConfig(
   values: OptionValues & ProgramValues,
-  nameOf: NameOf,
+  names: OptionNames,
   stderrIsTerminal: boolean,
 ): ServerConfig {
-  checkName(values.name, nameOf);
-  checkTimes(values.heartbeatIntervalMs, values.electionTimeoutMs, nameOf);
-  checkPorts(values, nameOf);
-  checkLogRotation(values, nameOf);
+  checkValues(values, names);
+  checkPorts(values, names);
   const dataDir = values.dataDir ?? `${values.name}.raftkv`;
-  checkWalDir(dataDir, values.walDir, nameOf);
+  checkWalDir(dataDir, values.walDir, names);
   const isReplica = isSelfManaged(values);
   const advertise = (urls: readonly HostPort[]) => (isReplica ? urls : urls.map(advertised));
   const peerUrls = values.initialAdvertisePeerUrls ?? advertise(values.listenPeerUrls);
-  const tls = tlsPlans(values, nameOf);
+  const tls = tlsPlans(values, names);
   const { quotaBackendBytes } = values;
   return {
     ...values,
@@ -143,9 +138,9 @@ export function resolveConfig(
     advertiseClientUrls: values.advertiseClientUrls ?? advertise(values.listenClientUrls),
     maxRequestBytes: Math.min(values.maxRequestBytes, MOST_REQUEST_BYTES),
     bootstrap: isReplica
-      ? new ConfigError(`with ${nameOf('join')}, a member gets its ids when it joins`)
-      : valueOrConfigError(() => bootstrapOf(values, peerUrls, nameOf)),
-    selfManagement: isReplica ? selfManagementOf({ ...values, peerTls: tls.peer }, nameOf) : null,
+      ? new ConfigError(`with ${names.join}, a member gets its ids when it joins`)
+      : valueOrConfigError(() => resolveBootstrap(values, peerUrls, names)),
+    selfManagement: isReplica ? resolveSelfManagement({ ...values, ...tls }, names) : null,
     hostWhitelist: values.hostWhitelist.length === 0 ? null : values.hostWhitelist,
     grpcKeepaliveIntervalMs: values.grpcKeepaliveIntervalMs || Infinity,
     grpcKeepaliveTimeoutMs: values.grpcKeepaliveTimeoutMs || Infinity,
@@ -157,31 +152,36 @@ export function resolveConfig(
     ),
     logFormat: values.logFormat ?? (stderrIsTerminal ? 'console' : 'json'),
     quotaBytes: quotaBackendBytes < 0 ? null : quotaBackendBytes || DEFAULT_QUOTA_BYTES,
-    autoCompaction: autoCompactionOf(values, nameOf),
+    autoCompaction: resolveAutoCompaction(values, names),
     comparison: {
       intervalMs: values.corruptCheckTimeMs || null,
       compactionIntervalMs: values.compactHashCheckEnabled ? values.compactHashCheckTimeMs : null,
     },
-    ...resolveBackups(values, dataDir, nameOf),
-    clientTls: tls.client,
-    peerTls: tls.peer,
+    ...resolveBackups(values, dataDir, names),
+    ...tls,
   };
 }
 
-function checkName(name: string, nameOf: NameOf): void {
-  if (/^[^\s,=/\\\0]+$/.test(name)) return;
-  throw new ConfigError(
-    `${nameOf('name')}: expected a name without spaces, commas, "=" and slashes, found "${name}"`,
-  );
-}
-
-function checkTimes(heartbeatMs: number, electionMs: number, nameOf: NameOf): void {
-  if (electionMs >= 5 * heartbeatMs) return;
-  throw new ConfigError(
-    `${nameOf('electionTimeoutMs')} ${electionMs} ms is too short for ` +
-      `${nameOf('heartbeatIntervalMs')} ${heartbeatMs} ms; ` +
-      `it must be at least 5 times as long (${5 * heartbeatMs} ms)`,
-  );
+function checkValues(values: OptionValues, names: OptionNames): void {
+  const { name, heartbeatIntervalMs, electionTimeoutMs, logOutputs } = values;
+  if (!/^[^\s,=/\\\0]+$/.test(name)) {
+    throw new ConfigError(
+      `${names.name}: expected a name without spaces, commas, "=" and slashes, found "${name}"`,
+    );
+  }
+  if (electionTimeoutMs < 5 * heartbeatIntervalMs) {
+    throw new ConfigError(
+      `${names.electionTimeoutMs} ${electionTimeoutMs} ms is too short for ` +
+        `${names.heartbeatIntervalMs} ${heartbeatIntervalMs} ms; ` +
+        `it must be at least 5 times as long (${5 * heartbeatIntervalMs} ms)`,
+    );
+  }
+  if (values.enableLogRotation && logOutputs.every(isStream)) {
+    throw new ConfigError(
+      `${names.enableLogRotation} needs a log file, ` +
+        `but ${names.logOutputs} is ${logOutputs.join()}; add a file`,
+    );
+  }
 }
 
 /** Names that the data directory uses itself for its databases. */
@@ -192,27 +192,18 @@ const RESERVED = /^(raft|raft-1|kv-[01]|lock)([/\\]|$)/;
  *
  * @throws ConfigError
  */
-export function checkWalDir(dataDir: string, walDir: string | null, nameOf: NameOf): void {
+export function checkWalDir(dataDir: string, walDir: string | null, names = FLAG_NAMES): void {
   if (walDir === null) return;
   const path = relative(dataDir, walDir);
   if (path !== '' && !RESERVED.test(path)) return;
   const problem = path === '' ? 'is the same as' : 'is reserved by the data in';
   throw new ConfigError(
-    `${nameOf('walDir')} ${walDir} ${problem} ${nameOf('dataDir')} ${dataDir}; ` +
-      'use another directory',
-  );
-}
-
-function checkLogRotation({ enableLogRotation, logOutputs }: OptionValues, nameOf: NameOf): void {
-  if (!enableLogRotation || !logOutputs.every(isStream)) return;
-  throw new ConfigError(
-    `${nameOf('enableLogRotation')} needs a log file, ` +
-      `but ${nameOf('logOutputs')} is ${logOutputs.join()}; add a file`,
+    `${names.walDir} ${walDir} ${problem} ${names.dataDir} ${dataDir}; ` + 'use another directory',
   );
 }
 
 /** Whether an entry of `--log-outputs` is a stream, not a file. */
-function isStream(output: string): boolean {
+export function isStream(output: string): boolean {
   return ['default', 'stderr', 'stdout', 'systemd/journal'].includes(output);
 }
 
@@ -223,7 +214,7 @@ const LISTEN_KEYS = [
   'listenClientHttpUrls',
 ] as const;
 
-function checkPorts(values: OptionValues, nameOf: NameOf): void {
+function checkPorts(values: OptionValues, names: OptionNames): void {
   const all = LISTEN_KEYS.flatMap((key) => values[key].map((at) => ({ key, at })));
   for (const [position, { key, at }] of all.entries()) {
     const other = all
@@ -231,7 +222,7 @@ function checkPorts(values: OptionValues, nameOf: NameOf): void {
       .find((later) => later.key !== key && isSamePort(at, later.at));
     if (other === undefined) continue;
     throw new ConfigError(
-      `${nameOf(key)} ${at.url} and ${nameOf(other.key)} ${other.at.url} use the same port; ` +
+      `${names[key]} ${at.url} and ${names[other.key]} ${other.at.url} use the same port; ` +
         'give each its own',
     );
   }
@@ -246,10 +237,10 @@ function isSamePort(a: HostPort, b: HostPort): boolean {
   );
 }
 
-function bootstrapOf(
+function resolveBootstrap(
   values: OptionValues,
   peerUrls: readonly HostPort[],
-  nameOf: NameOf,
+  names: OptionNames,
 ): Bootstrap {
   const { name, initialCluster, initialClusterToken, listenPeerUrls } = values;
   if (initialCluster instanceof ConfigError) throw initialCluster;
@@ -257,26 +248,25 @@ function bootstrapOf(
   const members = initialCluster ?? [{ name, peerURLs: ownUrls }];
   const own = members.find((member) => member.name === name);
   if (own === undefined) {
-    const names = members.map((member) => member.name).join(', ');
+    const listed = members.map((member) => member.name).join(', ');
     throw new ConfigError(
-      `${nameOf('name')} ${name} is not in ${nameOf('initialCluster')} (${names}); ` +
+      `${names.name} ${name} is not in ${names.initialCluster} (${listed}); ` +
         `use one of these names, or add ${name}`,
     );
   }
   if (!hasSameUrls(own.peerURLs, ownUrls)) {
     throw new ConfigError(
-      `${nameOf('initialCluster')} has ${name}=${own.peerURLs.join()}, ` +
-        `but ${nameOf('initialAdvertisePeerUrls')} is ${ownUrls.join()}; make them equal`,
+      `${names.initialCluster} has ${name}=${own.peerURLs.join()}, ` +
+        `but ${names.initialAdvertisePeerUrls} is ${ownUrls.join()}; make them equal`,
     );
   }
   if (listenPeerUrls.length === 0 && members.length > 1) {
     throw new ConfigError(
-      `${nameOf('listenPeerUrls')} is empty, but the cluster has other members; add a peer URL`,
+      `${names.listenPeerUrls} is empty, but the cluster has other members; add a peer URL`,
     );
   }
-  const identified = identifyCluster(members, initialClusterToken);
-  const memberId = identified.members.find((member) => member.name === name)?.id ?? 0n;
-  return { ...identified, memberId };
+  const memberId = memberIdOf(ownUrls, initialClusterToken);
+  return { ...identifyCluster(members, initialClusterToken), memberId };
 }
 
 /** All URLs to listen on, except those for peers. */
@@ -290,10 +280,10 @@ export function requireBootstrap({ bootstrap }: Pick<ServerConfig, 'bootstrap'>)
   return bootstrap;
 }
 
-function autoCompactionOf(values: OptionValues, nameOf: NameOf): AutoCompaction | null {
+function resolveAutoCompaction(values: OptionValues, names: OptionNames): AutoCompaction | null {
   const { autoCompactionMode: mode } = values;
   const text = values.autoCompactionRetention ?? DEFAULT_RETENTION[mode];
-  const name = nameOf('autoCompactionRetention');
+  const name = names.autoCompactionRetention;
   const isNumber = /^\d{1,15}$/.test(text);
   if (mode === 'revision') {
     if (!isNumber) {
@@ -312,73 +302,57 @@ function autoCompactionOf(values: OptionValues, nameOf: NameOf): AutoCompaction 
 }
 
 /** Finds settings that are valid but likely to be mistakes. */
-export function configWarnings(config: ServerConfig, nameOf: NameOf): string[] {
+export function* configWarnings(config: ServerConfig, names: OptionNames): Iterable<string> {
   const { authToken, quotaBytes, maxRequestBytes } = config;
-  const warnings = [
-    ...advertisedUrlWarnings(config, nameOf),
-    ...tlsWarnings(config, nameOf),
-    ...peerSecretWarnings(config, nameOf),
-  ];
+  yield* advertisedUrlWarnings(config, names);
+  yield* tlsWarnings(config, names);
+  yield* peerSecretWarnings(config, names);
   if (quotaBytes !== null && quotaBytes > LARGE_QUOTA_BYTES) {
-    warnings.push(
-      `${nameOf('quotaBackendBytes')} ${quotaBytes} is above ${LARGE_QUOTA_BYTES / GIB} GiB: ` +
-        'members take long to start and to join the cluster',
+    yield (
+      `${names.quotaBackendBytes} ${quotaBytes} is above ${LARGE_QUOTA_BYTES / GIB} GiB; ` +
+      'with that much data, members take a long time to start and to join the cluster'
     );
   }
   if (authToken.kind === 'jwt' && authToken.unknown.length > 0) {
-    warnings.push(
-      `${nameOf('authToken')}: jwt has no option ${authToken.unknown.join(', ')}; remove it`,
-    );
+    yield `${names.authToken}: jwt has no option ${authToken.unknown.join(', ')}; remove it`;
   }
   if (config.unsafeNoFsync) {
-    warnings.push(
-      `${nameOf('unsafeNoFsync')}: a crash of the machine loses acknowledged writes and votes`,
-    );
+    yield `${names.unsafeNoFsync}: a crash of the machine loses acknowledged writes and votes`;
   }
   if (maxRequestBytes === MOST_REQUEST_BYTES) {
-    warnings.push(
-      `${nameOf('maxRequestBytes')}: ` +
-        `requests above ${MOST_REQUEST_BYTES} bytes are always rejected`,
-    );
+    yield `${names.maxRequestBytes}: requests above ${maxRequestBytes} bytes are always rejected`;
   } else if (maxRequestBytes > LARGE_REQUEST_BYTES) {
-    warnings.push(
-      `${nameOf('maxRequestBytes')} ${maxRequestBytes}: ` +
-        `requests above ${LARGE_REQUEST_BYTES / 2 ** 20} MiB delay all other requests`,
+    yield (
+      `${names.maxRequestBytes} ${maxRequestBytes}: ` +
+      `requests above ${LARGE_REQUEST_BYTES / 2 ** 20} MiB delay all other requests`
     );
   }
-  return warnings;
 }
 
 /**
  * Warns about advertised URLs that other machines cannot reach, which is the most common mistake in
  * a first cluster.
  */
-function advertisedUrlWarnings(config: ServerConfig, nameOf: NameOf): string[] {
+function* advertisedUrlWarnings(config: ServerConfig, names: OptionNames): Iterable<string> {
   const members = config.bootstrap instanceof ConfigError ? [] : config.bootstrap.members;
   const spansMachines = members
     .flatMap(({ peerURLs }) => peerURLs.map((url) => parseUrl('', url)))
     .some(({ host, socketPath }) => socketPath === null && !isLoopback(host) && !isWildcard(host));
-  const warnings: string[] = [];
   for (const key of ['initialAdvertisePeerUrls', 'advertiseClientUrls'] as const) {
     for (const { url, host, port, socketPath } of config[key]) {
-      const name = `${nameOf(key)} ${url}`;
+      const name = `${names[key]} ${url}`;
       if (isWildcard(host) && config.selfManagement === null) {
-        warnings.push(`${name} is a wildcard address: use the address of this machine`);
+        yield `${name} is a wildcard address; use the address of this machine`;
       } else if (spansMachines && isLoopback(host)) {
-        warnings.push(
-          `${name} is a loopback address, but the cluster has members on other machines: ` +
-            'use an address they can reach',
+        yield (
+          `${name} is a loopback address, but the cluster has members on other machines; ` +
+          'use an address that they can reach'
         );
       }
-      if (
-        key === 'initialAdvertisePeerUrls' &&
-        members.length > 1 &&
-        port === 0 &&
-        socketPath === null
-      ) {
-        warnings.push(`${name} has port 0: other members cannot connect; set the port`);
+      const isForPeers = key === 'initialAdvertisePeerUrls' && members.length > 1;
+      if (isForPeers && port === 0 && socketPath === null) {
+        yield `${name} has port 0, so other members cannot connect; set the port`;
       }
     }
   }
-  return warnings;
 }

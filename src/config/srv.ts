@@ -1,4 +1,6 @@
+import { asError } from '../lib/errors.js';
 import { resolveHost, resolveService } from '../lib/names.js';
+import { type HostPort, tcpUrl } from './urls.js';
 
 /** Host and port of a service in DNS (RFC 2782). */
 export interface SrvTarget {
@@ -28,14 +30,29 @@ export const systemResolver: Resolver = {
 };
 
 /**
- * Returns the SRV record name as in etcd, such as `_etcd-server._tcp.example.com`, or
- * `_etcd-server-blue._tcp.example.com` if the name is `blue`.
+ * Looks up the SRV records of a service as etcd does, first with TLS and then without. The records
+ * have names such as `_etcd-server-ssl._tcp.example.com` and `_etcd-server._tcp.example.com`.
+ *
+ * @param suffix `--discovery-srv-name`. With `blue`, the service is `_etcd-server-blue`
+ * @returns the URLs that were found, and a message for each lookup that has failed
  */
-export function srvName(service: string, name: string, domain: string): string {
-  return `_${service}${name === '' ? '' : `-${name}`}._tcp.${domain}`;
-}
-
-/** Formats host and port as in a URL, with brackets around an IPv6 address. */
-export function targetAddress({ host, port }: SrvTarget): string {
-  return `${host.includes(':') ? `[${host}]` : host}:${port}`;
+export async function lookUpService(
+  resolver: Resolver,
+  service: 'etcd-server' | 'etcd-client',
+  suffix: string,
+  domain: string,
+) {
+  const urls: HostPort[] = [];
+  const failures: string[] = [];
+  for (const isSecure of [true, false]) {
+    const name = `_${service}${isSecure ? '-ssl' : ''}${suffix && `-${suffix}`}._tcp.${domain}`;
+    try {
+      for (const { host, port } of await resolver.services(name)) {
+        urls.push(tcpUrl(host, port, isSecure));
+      }
+    } catch (thrown) {
+      failures.push(`${name}: ${asError(thrown).message}`);
+    }
+  }
+  return { urls, failures };
 }

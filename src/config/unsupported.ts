@@ -2,7 +2,7 @@ import { VERSION } from '../lib/version.js';
 import { ConfigError } from './errors.js';
 import { splitList } from './go-flags.js';
 import type { Given } from './option.js';
-import { currentName, environmentName } from './options.js';
+import { currentName } from './options.js';
 
 /**
  * Flags of etcd 3.4 to 3.7 that raftkv does not have, with the reason. They are ignored with a
@@ -27,11 +27,11 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
   ['raft-read-timeout raft-write-timeout', 'members detect broken connections with pings'],
   [
     'downgrade-check-time next-cluster-version-compatible',
-    'there is no other version of the cluster',
+    'raftkv does not have the cluster versions of etcd',
   ],
   [
     'socket-options socket-reuse-address socket-reuse-port',
-    'a port can be used again at once after a restart',
+    'a port can be reused immediately after a restart',
   ],
   ['enable-pprof', 'use the profiler of Node.js: node --cpu-prof'],
   ['v2-deprecation', 'raftkv has no v2 store'],
@@ -41,16 +41,16 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
       'discovery-insecure-transport discovery-keepalive-time discovery-keepalive-timeout ' +
       'discovery-key discovery-password ' +
       'discovery-proxy discovery-request-timeout discovery-user',
-    'it concerns only --discovery and --discovery-endpoints',
+    'it applies only to --discovery and --discovery-endpoints',
   ],
   [
     'proxy-dial-timeout proxy-failure-wait proxy-read-timeout proxy-refresh-interval ' +
       'proxy-write-timeout',
-    'it concerns only --proxy',
+    'it applies only to --proxy',
   ],
   ['enable-v2 enable-v2v3', 'raftkv does not serve the v2 API'],
   ['debug log-package-levels', 'use --log-level'],
-  ['logger', 'there is only one'],
+  ['logger', 'raftkv has only one logger'],
 ];
 
 /**
@@ -79,8 +79,8 @@ const DEFAULT_FOR_ZERO = [
 /** Cipher suites that Go still has, and OpenSSL does not. */
 const OBSOLETE_SUITE = /^TLS_\w+_WITH_(3DES|RC4)_/;
 
-/** Boolean flags of 0.2.0, with their current names. The old name is an error. */
-const RENAMED_FLAGS = new Map([['allow-founding', 'allow-bootstrap']]);
+/** The name of `--allow-bootstrap` in 0.2.0. It is an error now. */
+const RENAMED_FLAG = 'allow-founding';
 
 const BOOLEANS = new RegExp(
   '^(debug|discovery-insecure-.*|enable-(?!v2v3).*|initial-election-tick-advance|memory-mlock|' +
@@ -100,25 +100,24 @@ export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...reject
  */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
-  if (RENAMED_FLAGS.has(name)) return true;
+  if (name === RENAMED_FLAG) return true;
   return unsupportedFlags.includes(name) ? BOOLEANS.test(name) : undefined;
 }
 
 /**
- * Removes from `given` what etcd accepts and raftkv ignores. Returns warnings.
+ * Removes from `given` what etcd accepts and raftkv ignores. Yields warnings.
  *
  * @throws ConfigError when a flag is rejected
  */
-export function removeUnsupported(given: Map<string, Given>): string[] {
-  const warnings: string[] = [];
+export function* removeUnsupported(given: Map<string, Given>): Iterable<string> {
   for (const [flag, value] of given) {
     const reason = reasonToIgnore(flag, value, given);
     if (reason === null) continue;
     given.delete(flag);
     // etcd has only one logger, zap, and many configurations name it.
-    if (flag !== 'logger') warnings.push(`${value.place} has no effect: ${reason}`);
+    if (flag !== 'logger') yield `${value.place} has no effect: ${reason}`;
   }
-  return [...warnings, ...removeObsoleteSuites(given)];
+  yield* removeObsoleteSuites(given);
 }
 
 /** Null for a supported flag and value. @throws ConfigError when the flag is rejected */
@@ -127,15 +126,15 @@ function reasonToIgnore(
   { text, place }: Given,
   given: ReadonlyMap<string, Given>,
 ): string | null {
-  const renamed = RENAMED_FLAGS.get(flag);
-  if (renamed !== undefined) {
-    const variable = environmentName(renamed);
-    throw new ConfigError(`${place} was renamed: use ${renamed}, or ${variable} as a variable`);
+  if (flag === RENAMED_FLAG) {
+    throw new ConfigError(
+      `${place} was renamed: use allow-bootstrap, or RAFTKV_ALLOW_BOOTSTRAP as a variable`,
+    );
   }
   if (text === '0' && DEFAULT_FOR_ZERO.includes(flag)) return '0 selects the default';
   const isByRevision = given.get('auto-compaction-mode')?.text === 'revision';
   if (flag === 'auto-compaction-retention' && isByRevision && /^[\d.]+[hms]/.test(text)) {
-    return `the mode revision needs a number, not ${text}, so the history is not compacted`;
+    return `revision mode needs a number, not ${text}, so the history is not compacted`;
   }
   const reason = rejected.get(flag);
   if (reason === undefined) return ignored.get(flag) ?? null;
@@ -156,5 +155,5 @@ function removeObsoleteSuites(given: Map<string, Given>): string[] {
   if (obsolete.length === suites.length) return [];
   const remaining = suites.filter((suite) => !obsolete.includes(suite)).join();
   given.set('cipher-suites', { place, text: remaining });
-  return obsolete.map((suite) => `${place}: ${suite} has no effect: raftkv does not have it`);
+  return obsolete.map((suite) => `${place}: ${suite} has no effect: raftkv does not support it`);
 }

@@ -16,24 +16,17 @@ export interface HostPort {
 
 /** `http://host:port`, https, `unix://path` or unixs. @throws ConfigError */
 export function parseUrl(option: string, text: string): HostPort {
-  const wanted = `${option}: expected http://host:port, found "${text}"`;
-  const socket = /^(unixs?):\/\/(.+)$/i.exec(text);
-  if (socket !== null) {
-    const [, scheme = '', path = ''] = socket;
-    return { url: text, host: '', port: 0, isSecure: /^unixs$/i.test(scheme), socketPath: path };
+  const isSecure = /^(https|unixs):/i.test(text);
+  const [, socketPath] = /^unixs?:\/\/(.+)$/i.exec(text) ?? [];
+  if (socketPath) return { url: text, host: '', port: 0, isSecure, socketPath };
+  const [, ipv6, host = ipv6, digits] =
+    /^https?:\/\/(?:\[([0-9a-f:.%]+)\]|([^/:@?#[\]\s]+)):(\d{1,5})\/?$/i.exec(text) ?? [];
+  const port = Number(digits);
+  if (host && port <= 65_535) {
+    return { url: text.replace(/\/$/, ''), host, port, isSecure, socketPath: null };
   }
-  const parts = /^https?:\/\/(?:\[([0-9a-fA-F:.%]+)\]|([^/:@?#[\]\s]+)):(\d{1,5})\/?$/i.exec(text);
-  if (parts === null) throw new ConfigError(`${wanted}${urlProblem(text)}`);
-  const port = Number(parts[3]);
-  if (port > 65_535) throw new ConfigError(`${wanted}: the port must be between 0 and 65535`);
-  const host = (parts[1] ?? parts[2]) as string;
-  return {
-    url: text.replace(/\/$/, ''),
-    host,
-    port,
-    isSecure: /^https/i.test(text),
-    socketPath: null,
-  };
+  const problem = host ? '; the port must be between 0 and 65535' : urlProblem(text);
+  throw new ConfigError(`${option}: expected http://host:port, found "${text}"${problem}`);
 }
 
 function urlProblem(text: string): string {
@@ -66,10 +59,18 @@ export function advertised(listen: HostPort): HostPort {
   return isWildcard(listen.host) ? withHost(listen, 'localhost') : listen;
 }
 
+/** Formats host and port as in a URL, with brackets around an IPv6 address. */
+export function formatAddress(host: string, port: number): string {
+  return `${host.includes(':') ? `[${host}]` : host}:${port}`;
+}
+
+export function tcpUrl(host: string, port: number, isSecure: boolean): HostPort {
+  const url = `${isSecure ? 'https' : 'http'}://${formatAddress(host, port)}`;
+  return { url, host, port, isSecure, socketPath: null };
+}
+
 export function withPort(at: HostPort, port: number): HostPort {
-  const { host, isSecure } = at;
-  const shown = host.includes(':') ? `[${host}]` : host;
-  return { ...at, port, url: `${isSecure ? 'https' : 'http'}://${shown}:${port}` };
+  return tcpUrl(at.host, port, at.isSecure);
 }
 
 export function urlsOf(places: readonly HostPort[]): string[] {
@@ -82,7 +83,7 @@ export function hasSameUrls(one: readonly string[], other: readonly string[]): b
 }
 
 export function withHost(at: HostPort, host: string): HostPort {
-  return withPort({ ...at, host }, at.port);
+  return tcpUrl(host, at.port, at.isSecure);
 }
 
 const S3_URL = /^s3:\/\/([\w.-]+)(?:\/([^?#]*))?$/;

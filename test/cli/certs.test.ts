@@ -169,7 +169,7 @@ test('rejects wrong arguments before it writes', async () => {
     'create ../n1=h1': /expected a name/,
     'create n1=h1 --clients n1': /n1 is given twice/,
     'create root': /did you mean --clients root/,
-    'create n1=h1 --days 0': /--days: expected a number from 1/,
+    'create n1=h1 --days 0': /--days: expected a whole number from 1/,
     'renew app=h1': /app is a client/,
     'settings n7': /has no certificate for n7; it has app/,
   })) {

@@ -118,7 +118,7 @@ test('txn', async () => {
     ['mod(t) = "0"\n\n\n\n', /malformed comparison: mod\(t\) = "0"/],
     ['mod("t") = "x"\n\n\n\n', /malformed comparison/],
     ['\nfind t\n\n\n', /invalid txn request: find t/],
-    ['\nput "\\xff" 1\n\n\n', /expected a text with the escapes of JSON/],
+    ['\nput "\\xff" 1\n\n\n', /expected a string with JSON escapes/],
   ] as const) {
     const ran = await command(['txn'], { environment, input });
     assert.match(ran.stderr, error);
@@ -219,7 +219,7 @@ test('members, endpoints, alarms and maintenance', async () => {
     [`member remove ${learner}`]: /^Member +\S+ removed from cluster +\S+\n$/,
   });
   await assertFails({
-    'member add n2 --peer-urls=h2': [128, /expected URLs such as http:\/\/h4:2380, found "h2"/],
+    'member add n2 --peer-urls=h2': [128, /expected http:\/\/host:port, found "h2"/],
     'member promote n1': [1, /can only promote a learner member/],
     'member remove n7': [128, /no member has the name or ID "n7"; the members are n1$/m],
     'move-leader 1': [1, /bad leader transferee/],
@@ -354,11 +354,11 @@ test('mistakes in a command line', async () => {
     'get --constructor x': [1, /unknown flag: --constructor/],
     'put k -v': [1, /unknown flag: -v; put a key or value that begins with "-" after "--"$/m],
     'get k --rev': [1, /flag needs an argument: --rev$/m],
-    'get k --rev x': [1, /invalid argument "x" for "--rev"/],
-    'get k --prefix=maybe': [1, /expected true or false$/m],
-    'del k --prefix=': [1, /expected true or false$/m],
+    'get k --rev x': [1, /--rev: expected a whole number, found "x"/],
+    'get k --prefix=maybe': [1, /expected true or false, found "maybe"$/m],
+    'del k --prefix=': [1, /expected true or false, found ""$/m],
     'get k x y -- -h': [128, /^Error: /m],
-    'get k --dial-timeout 0': [1, /invalid argument "0" for "--dial-timeout"/],
+    'get k --dial-timeout 0': [1, /--dial-timeout: expected a duration such as 30s, found "0"/],
     'get k -w xml': [4, /unsupported output format "xml"/],
     'get k -w table': [4, /table not supported/],
     put: [
@@ -366,7 +366,7 @@ test('mistakes in a command line', async () => {
       /^Error: too few arguments: raftkv put <key> \[value\]; example: raftkv put greeting "hello, raft"$/m,
     ],
     'get a b c': [128, /^Error: too many arguments/],
-    'get a b --prefix': [128, /exclude each other, choose one$/m],
+    'get a b --prefix': [128, /cannot be combined; choose one$/m],
     'put a b --ignore-value': [128, /put needs a value/],
     'get \uFFFD': [128, /is not valid UTF-8; use etcdctl for a binary key$/m],
   });

@@ -4,7 +4,6 @@ import { readdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
-import { nameOf } from '../../src/cli/command.js';
 import { commands } from '../../src/cli/commands/index.js';
 import { ExitCode } from '../../src/cli/failure.js';
 import { acceptedFlags } from '../../src/cli/globals.js';
@@ -22,8 +21,7 @@ const chapter = readFileSync(join(root, 'docs', 'reference', 'command-line.md'),
 async function commandReference(): Promise<string> {
   const chapters = commands.map(async (command) => {
     return (
-      `\n## ${nameOf(command)}\n\n\`\`\`text\n` +
-      `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
+      `\n## ${command.name}\n\n\`\`\`text\n` + `${(await commandHelp(command)).trimEnd()}\n\`\`\`\n`
     );
   });
   return `# Commands
@@ -45,7 +43,7 @@ test('docs/reference/commands.md matches the help of the commands', async () => 
 test('prints help for all commands, a group and a command', async () => {
   const help = async (...args: string[]): Promise<string> => (await command(args)).stdout;
   const all = await help();
-  for (const one of commands) assert.ok(all.includes(`raftkv ${nameOf(one)} `), nameOf(one));
+  for (const one of commands) assert.ok(all.includes(`raftkv ${one.name} `), one.name);
   assert.equal(await help('--help'), all);
   assert.equal(await help('help'), all);
   const group = await help('snapshot', '--help');
@@ -60,7 +58,7 @@ test('prints help for all commands, a group and a command', async () => {
 });
 
 test('the name of a group lists its commands', async () => {
-  for (const name of commands.map(nameOf).filter((one) => one.includes(' '))) {
+  for (const name of commands.map((one) => one.name).filter((one) => one.includes(' '))) {
     const { code, stdout } = await command([name.split(' ')[0] ?? '']);
     assert.ok(code === 0 && stdout.includes(`raftkv ${name} `), name);
   }
@@ -116,11 +114,9 @@ test('commands and flags in the guides exist', () => {
   assert.ok(blocks.length > 20);
   for (const [, line = ''] of [...blocks, ...words]) {
     const found = commands.findLast((one) =>
-      new RegExp(`\\braftkv (--.* )?${nameOf(one)}\\b`).test(line),
+      new RegExp(`\\braftkv (--.* )?${one.name}\\b`).test(line),
     );
-    const isGroup = commands.some((one) =>
-      nameOf(one).startsWith(`${line.slice('raftkv '.length)} `),
-    );
+    const isGroup = commands.some((one) => one.name.startsWith(`${line.slice('raftkv '.length)} `));
     assert.ok(found !== undefined || isGroup || line.startsWith('raftkv completion'), line);
     if (found === undefined || found.hasServerFlags === true) continue;
     const flags = { ...acceptedFlags, ...found.flags };

@@ -6,9 +6,11 @@ import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { after, test } from 'node:test';
 import { planLayouts, serverArguments } from '../../src/cli/commands/dev.js';
-import type { Finding } from '../../src/cli/doctor.js';
+import type { Finding } from '../../src/cli/installation.js';
 import { optionKeys } from '../../src/config/options.js';
 import { requireBootstrap } from '../../src/config/server-config.js';
+import { startNode } from '../../src/index.js';
+import { freeBasePort } from '../cluster/ports.js';
 import { loadConfig } from '../config/load.js';
 import { isWindows } from '../systems.js';
 import { command } from './in-process.js';
@@ -178,4 +180,47 @@ test('doctor reports an invalid configuration and endpoints that do not answer',
   const unreachable = await examined('--endpoints=127.0.0.1:1');
   assert.match(unreachable.problems, /^error: 127\.0\.0\.1:1: no endpoint answers/m);
   assert.equal(unreachable.code, 1);
+});
+
+test('doctor checks the current members, not those that --initial-cluster still lists', async () => {
+  await using node = await startNode({
+    name: 'n1',
+    dataDir: join(folder, 'remaining'),
+    listenClientUrls: ['http://127.0.0.1:0'],
+  });
+  await node.ready();
+  const endpoints = `--endpoints=${node.clientUrls.join()}`;
+  await command(['member', 'add', 'n3', '--learner', '--peer-urls=http://127.0.0.1:3', endpoints]);
+  const { problems } = await examined(
+    endpoints,
+    '--name=n1',
+    `--data-dir=${join(folder, 'unused')}`,
+    `--listen-client-urls=${node.clientUrls.join()}`,
+    '--initial-cluster=n1=http://localhost:2380,removed=http://127.0.0.1:2',
+  );
+  assert.doesNotMatch(problems, /removed cannot be reached/);
+  assert.match(problems, /cannot be reached at http:\/\/127\.0\.0\.1:3/);
+});
+
+test('doctor considers that an address in --join may belong to a removed member', async () => {
+  const { stdout } = await command([
+    'doctor',
+    '--join=127.0.0.1:2',
+    `--data-dir=${join(folder, 'unused')}`,
+    '--listen-client-urls=http://127.0.0.1:1',
+  ]);
+  assert.match(stdout, /127\.0\.0\.1:2: .*; if its member was removed, delete the address/);
+});
+
+test('raftkv dev says that a backup is encrypted, and how to decrypt it', async () => {
+  const backup = join(folder, 'encrypted.db');
+  writeFileSync(backup, `age-encryption.org/v1\n${'x'.repeat(10_000)}`);
+  const { code, stderr } = await command([
+    'dev',
+    `--restore=${backup}`,
+    `--data-dir=${join(folder, 'dev')}`,
+    `--base-port=${await freeBasePort()}`,
+  ]);
+  assert.match(stderr, /encrypted\.db is encrypted; .*age --decrypt/);
+  assert.equal(code, 1);
 });

@@ -3,7 +3,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { MemberView } from '../../src/cli/cluster-view.js';
 import { findFailed, planReplacement } from '../../src/cli/commands/member-replace.js';
-import { checkDescriptors, type Finding, judgeDisk } from '../../src/cli/doctor.js';
+import { checkDescriptors, judgeDisk } from '../../src/cli/doctor.js';
+import type { Finding } from '../../src/cli/installation.js';
 import { findMemberId } from '../../src/cli/member-names.js';
 import { finding } from '../../src/member/status/findings.js';
 import { judge } from '../../src/member/status/verdict.js';
@@ -227,10 +228,10 @@ test('member replace finds the failed member by name, and does not take the new 
   assert.throws(() => findFailed(cluster({}, {}), 'n3', urls), /the members are n1, n2$/);
 });
 
-test('a name that fits several members is rejected', () => {
+test('a name that matches several members is rejected', () => {
   const named = (...names: string[]) =>
     names.map((name, at) => ({ ID: BigInt(at + 1), name, peerURLs: [`http://${name}:2380`] }));
   assert.equal(findMemberId(named('db1', 'db2'), 'db2'), 2n);
-  assert.throws(() => findMemberId(named('n', 'n'), 'n'), /n fits 2 members; .* 1 at http:/);
-  assert.throws(() => findMemberId(named('2', '1'), '1'), /1 fits 2 members/);
+  assert.throws(() => findMemberId(named('n', 'n'), 'n'), /n matches 2 members; .* 1 at http:/);
+  assert.throws(() => findMemberId(named('2', '1'), '1'), /1 matches 2 members/);
 });

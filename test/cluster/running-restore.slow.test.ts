@@ -53,7 +53,7 @@ scenario(
     await until('there is a backup', () => /wrote backup/.test(replicas.log));
     const [firstBackup] = objects.keys();
     const ofFirst = await at(first, `snapshot restore s3://b/${firstBackup} ${key}`, 'no\n');
-    assert.match(ofFirst.stdout, /has 0 keys and 1 users/);
+    assert.match(ofFirst.stdout, /has 0 keys and 1 user,/);
 
     // The backup has several parts. The third member would accept none that is so large.
     await output(first, 'put k1', 'x'.repeat(600_000));
@@ -89,7 +89,7 @@ scenario(
 
     assert.match((await at(first, `${restore} --yes`, '', 'alice:a')).stderr, /permission denied/);
     const declined = await at(first, restore, 'no\n');
-    assert.match(declined.stdout, /has 1 keys and 1 users.*follow when they return: r3/s);
+    assert.match(declined.stdout, /has 1 key and 1 user,.*catch up when they return: r3/s);
     assert.match(declined.stderr, /nothing was restored/);
 
     const restored = await output(first, restore, 'yes\n');

@@ -70,8 +70,8 @@ test('reports invalid token options in one line', () => {
   const cases: readonly (readonly [string, RegExp])[] = [
     ['jot', /^--auth-token: expected simple, or jwt with its options, found "jot"$/],
     ['jwt', /jwt needs sign-method=NAME/],
-    ['jwt,sign-method=RS255,priv-key=a', /unknown sign-method "RS255"; did you mean RS256\?/],
-    ['jwt,sign-method=none,priv-key=a', /unknown sign-method "none"/],
+    ['jwt,sign-method=RS255,priv-key=a', /sign-method: expected RS256 or .*, found "RS255"/],
+    ['jwt,sign-method=none,priv-key=a', /sign-method: expected .*, found "none"/],
     ['jwt,sign-method=RS256', /RS256 needs priv-key=PATH to sign tokens, or pub-key=PATH/],
     ['jwt,sign-method=HS256,pub-key=a', /HS256 needs priv-key=PATH with the secret/],
     ['jwt,sign-method', /expected name=value pairs, found "sign-method"/],
@@ -79,7 +79,7 @@ test('reports invalid token options in one line', () => {
     ['jwt,priv-key=a,sign-method=RS256,priv-key=b', /priv-key is set twice/],
     [
       'jwt,priv-key=a,sign-method=RS256,ttl=5',
-      /expected a ttl such as 5m, from 1s to ten years, found "5"/,
+      /ttl: expected a duration such as .*, from 1s to .*, found "5"/,
     ],
     ['jwt,priv-key=a,sign-method=RS256,ttl=-5m', /found "-5m"/],
   ];

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { discoverEndpoints } from '../../src/cli/discovery.js';
+import { discoverEndpoints } from '../../src/cli/globals.js';
 import { parseServerFlags } from '../../src/cli/server.js';
 import { gatherOptions, resolveOptions } from '../../src/config/config.js';
 import { withDiscovered } from '../../src/config/discovery-srv.js';
@@ -113,16 +113,21 @@ test('clients use the endpoints of both SRV services, or only those with TLS', a
     '_etcd-client-ssl._tcp.e.test': ['h1:2379'],
     '_etcd-client._tcp.e.test': ['h2:2379'],
   });
-  const discovery = { domain: 'e.test', serviceName: '', isInsecure: true };
+  const discovery = {
+    'discovery-srv': 'e.test',
+    'discovery-srv-name': '',
+    'insecure-discovery': true,
+  };
   assert.deepEqual(await discoverEndpoints(discovery, resolver), [
     'https://h1:2379',
     'http://h2:2379',
   ]);
-  assert.deepEqual(await discoverEndpoints({ ...discovery, isInsecure: false }, resolver), [
-    'https://h1:2379',
-  ]);
+  assert.deepEqual(
+    await discoverEndpoints({ ...discovery, 'insecure-discovery': false }, resolver),
+    ['https://h1:2379'],
+  );
   await assert.rejects(
-    discoverEndpoints({ ...discovery, serviceName: 'x' }, resolver),
+    discoverEndpoints({ ...discovery, 'discovery-srv-name': 'x' }, resolver),
     /^Error: dns lookup errors: .* and /,
   );
 });

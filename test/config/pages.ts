@@ -1,12 +1,11 @@
 // The generated parts of the folder `config`.
-import type { Option } from '../../src/config/option.js';
-import { environmentName, groups, optionKeys, options } from '../../src/config/options.js';
+import { environmentName, optionList } from '../../src/config/options.js';
 import { IGNORED, REJECTED } from '../../src/config/unsupported.js';
+import { groupBy } from '../../src/lib/group-by.js';
 
 /** The table of all options in config/README.md. */
 export function optionReference(): string {
-  const rows = optionKeys.map((key) => {
-    const { flag, kind, defaultText, help } = options[key];
+  const rows = optionList.map(({ flag, kind, defaultText, help }) => {
     return (
       `| \`${flag}\` | ${kind.label.replaceAll('|', ' \\| ')} | ` +
       `${defaultText ? `\`${defaultText}\`` : ''} | ${help.replaceAll('<', '&lt;')} |\n`
@@ -27,9 +26,9 @@ export function exampleFile(): string {
     '#',
     `# Flags (--name) override environment variables (${environmentName('name')}), ` +
       'which override this file. The file can also be JSON.',
-    ...Object.entries(groups).flatMap(([group, members]) => [
+    ...[...groupBy(optionList, ({ group }) => group)].flatMap(([group, members]) => [
       `\n# ---- ${group} ----`,
-      ...Object.values<Option<unknown>>(members).map(({ flag, defaultText, help }) =>
+      ...members.map(({ flag, defaultText, help }) =>
         `\n# ${help}\n# ${flag}: ${yamlOf(defaultText)}`.trimEnd(),
       ),
     ]),

@@ -7,7 +7,7 @@ import {
   type InitialMember,
   initialMemberRecords,
 } from '../../config/initial-cluster.js';
-import { checkWalDir, flagOf } from '../../config/server-config.js';
+import { checkWalDir } from '../../config/server-config.js';
 import { missingDirectories, PARTIAL } from '../../lib/files.js';
 import { type Disk, kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
@@ -52,7 +52,7 @@ const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null } = restore;
-  checkWalDir(dataDir, walDir, flagOf);
+  checkWalDir(dataDir, walDir);
   const options = newMemberOf(restore);
   const paths = directoriesOf({ dataDir, walDir }).map((path) => resolve(path));
   const missing = new Set(paths.flatMap(missingDirectories));

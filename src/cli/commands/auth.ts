@@ -1,17 +1,19 @@
 import { hasReason } from '../../client/errors.js';
+import { keyOf } from '../../client/messages.js';
 import { prefixEnd } from '../../client/ranges.js';
-import { type Permission, Permission_Type as Type } from '../../rpc/generated/authpb.js';
+import { Permission_Type as Type } from '../../rpc/generated/authpb.js';
 import { type AuthRoleGetResponse, AuthService } from '../../rpc/generated/etcdserverpb.js';
 import type { Command } from '../command.js';
 import { request } from '../connect.js';
 import { badArguments } from '../failure.js';
-import { toggle, value } from '../flags.js';
-import { readNewPassword } from '../stdio.js';
-import { type RangeFields, rangeFields } from '../values.js';
+import { rangeFields, rangeFlags, toggle, value, type Values } from '../flags.js';
+import { readNewPassword, splitUser } from '../input.js';
 
 const ROOT = 'root';
 
-const authCommands = [
+const interactive = { ...toggle('false: read the password from stdin'), default: true };
+
+export const accessCommands: readonly Command[] = [
   request({
     usage: 'auth enable',
     description:
@@ -49,11 +51,7 @@ const authCommands = [
     simple: ({ enabled, authRevision }) =>
       `Authentication Status: ${enabled}\nAuthRevision: ${authRevision}`,
   }),
-];
 
-const interactive = { ...toggle('false: read the password from stdin'), default: true };
-
-const userCommands = [
   request({
     usage: 'user add <user name or user:password>',
     description: 'Adds a new user. Prompts for the password unless it is given.',
@@ -68,20 +66,14 @@ const userCommands = [
       'raftkv user add --no-password app  # authenticates with the common name of its certificate',
     ],
     method: AuthService.UserAdd,
-    async request(call) {
-      const [given = ''] = call.args;
-      if (call.flags['no-password']) return { name: given, options: { noPassword: true } };
-      if (call.flags['new-user-password'] !== '') {
-        return { name: given, password: call.flags['new-user-password'] };
-      }
-      const [, name = '', password] = /^([^:]*)(?::([\s\S]*))?$/.exec(given) ?? [];
+    async request({ args: [given = ''], flags }) {
+      if (flags['no-password']) return { name: given, options: { noPassword: true } };
+      if (flags['new-user-password']) return { name: given, password: flags['new-user-password'] };
+      const { name, password } = splitUser(given);
       if (name === '') throw badArguments('empty user name is not allowed');
       return { name, password: password ?? (await readNewPassword(name)) };
     },
-    simple: (_, call) => {
-      const name = call.flags['no-password'] ? call.args[0] : call.args[0]?.replace(/:.*/s, '');
-      return `User ${name} created`;
-    },
+    simple: (_, { sent }) => `User ${sent.name} created`,
   }),
   request({
     usage: 'user delete <user name>',
@@ -89,7 +81,7 @@ const userCommands = [
     examples: ['raftkv user delete alice'],
     method: AuthService.UserDelete,
     request: ({ args: [name = ''] }) => ({ name }),
-    simple: (_, { args }) => `User ${args[0]} deleted`,
+    simple: (_, { sent }) => `User ${sent.name} deleted`,
   }),
   request({
     usage: 'user get <user name>',
@@ -98,17 +90,15 @@ const userCommands = [
     examples: ['raftkv user get alice --detail'],
     method: AuthService.UserGet,
     request: ({ args: [name = ''] }) => ({ name }),
-    async simple({ roles }, call, client) {
-      if (!call.flags.detail) {
-        return [`User: ${call.args[0]}\nRoles:${roles.map((role) => ` ${role}`).join('')}\n`];
+    async simple({ roles }, { sent, flags, globals, client }) {
+      const lines = [`User: ${sent.name}\n`];
+      if (!flags.detail || globals.format !== 'simple') {
+        return [...lines, ['Roles:', ...roles].join(' '), '\n'];
       }
-      const details = await Promise.all(
-        roles.map((role) => client.call(AuthService.RoleGet, { role })),
-      );
-      return [
-        `User: ${call.args[0]}\n`,
-        ...details.flatMap((role, at) => ['\n', roleText(roles[at] ?? '', role), '\n']),
-      ];
+      for (const role of roles) {
+        lines.push(`\n${roleText(role, await client.call(AuthService.RoleGet, { role }))}\n`);
+      }
+      return lines;
     },
   }),
   request({
@@ -133,7 +123,7 @@ const userCommands = [
     examples: ['raftkv user grant-role alice app'],
     method: AuthService.UserGrantRole,
     request: ({ args: [user = '', role = ''] }) => ({ user, role }),
-    simple: (_, { args: [user, role] }) => `Role ${role} is granted to user ${user}`,
+    simple: (_, { sent }) => `Role ${sent.role} is granted to user ${sent.user}`,
   }),
   request({
     usage: 'user revoke-role <user name> <role name>',
@@ -141,23 +131,16 @@ const userCommands = [
     examples: ['raftkv user revoke-role alice app'],
     method: AuthService.UserRevokeRole,
     request: ({ args: [name = '', role = ''] }) => ({ name, role }),
-    simple: (_, { args: [user, role] }) => `Role ${role} is revoked from user ${user}`,
+    simple: (_, { sent }) => `Role ${sent.role} is revoked from user ${sent.name}`,
   }),
-];
 
-const rangeFlags = {
-  prefix: toggle('all keys with this prefix'),
-  'from-key': toggle('all keys greater than or equal to this key'),
-};
-
-const roleCommands = [
   request({
     usage: 'role add <role name>',
     description: 'Adds a new role without permissions',
     examples: ['raftkv role add app'],
     method: AuthService.RoleAdd,
     request: ({ args: [name = ''] }) => ({ name }),
-    simple: (_, { args }) => `Role ${args[0]} created`,
+    simple: (_, { sent }) => `Role ${sent.name} created`,
   }),
   request({
     usage: 'role delete <role name>',
@@ -165,7 +148,7 @@ const roleCommands = [
     examples: ['raftkv role delete app'],
     method: AuthService.RoleDelete,
     request: ({ args: [role = ''] }) => ({ role }),
-    simple: (_, { args }) => `Role ${args[0]} deleted`,
+    simple: (_, { sent }) => `Role ${sent.role} deleted`,
   }),
   request({
     usage: 'role get <role name>',
@@ -173,7 +156,7 @@ const roleCommands = [
     examples: ['raftkv role get app'],
     method: AuthService.RoleGet,
     request: ({ args: [role = ''] }) => ({ role }),
-    simple: (response, { args: [role = ''] }) => roleText(role, response),
+    simple: (response, { sent }) => roleText(sent.role, response),
   }),
   request({
     usage: 'role list',
@@ -192,17 +175,16 @@ const roleCommands = [
       'raftkv role grant-permission app read /config/a /config/m',
     ],
     method: AuthService.RoleGrantPermission,
-    request(call) {
-      const [name = '', type = '', ...range] = call.args;
+    request({ args: [name = '', type = '', ...range], flags }) {
       const permType = Object.entries(Type).find(([known]) => known === type.toUpperCase())?.[1];
       if (permType === undefined) {
         throw badArguments(
           `invalid permission type: ${type}; choose one of read, write, readwrite`,
         );
       }
-      return { name, perm: { permType, ...permittedRange(rangeFields(call.flags, range)) } };
+      return { name, perm: { permType, ...permittedRange(flags, range) } };
     },
-    simple: (_, { args }) => `Role ${args[0]} updated`,
+    simple: (_, { sent }) => `Role ${sent.name} updated`,
   }),
   request({
     usage: 'role revoke-permission <role name> <key> [endkey]',
@@ -210,51 +192,38 @@ const roleCommands = [
     flags: rangeFlags,
     examples: ['raftkv role revoke-permission app --prefix app/'],
     method: AuthService.RoleRevokePermission,
-    request: (call) => ({
-      role: call.args[0] ?? '',
-      ...permittedRange(rangeFields(call.flags, call.args.slice(1))),
+    request: ({ args: [role = '', ...range], flags }) => ({
+      role,
+      ...permittedRange(flags, range),
     }),
-    simple(_, call) {
-      const [role, key = '', ...end] = call.args;
-      const { rangeEnd } = rangeFields(call.flags, [key, ...end]);
-      const shown =
-        rangeEnd === ''
-          ? `key ${key}`
-          : `range [${key}, ${rangeEnd === '\0' ? '<open ended>' : `${textOf(rangeEnd)})`}`;
-      return `Permission of ${shown} is revoked from role ${role}`;
-    },
+    simple: (_, { sent: { role, key, rangeEnd } }) =>
+      `Permission of ${rangeEnd ? 'range' : 'key'} ${rangeText(key, rangeEnd)} ` +
+      `is revoked from role ${role}`,
   }),
 ];
 
 /** A permission cannot have an empty key. */
-function permittedRange({ key, rangeEnd }: RangeFields): RangeFields {
+function permittedRange(flags: Values<typeof rangeFlags>, args: readonly string[]) {
+  const { key, rangeEnd } = rangeFields(flags, args);
   return { key: key || '\0', rangeEnd };
 }
 
-function roleText(role: string, { perm }: Pick<AuthRoleGetResponse, 'perm'>): string {
-  const those = (type: number): string =>
+function roleText(role: string, { perm }: AuthRoleGetResponse): string {
+  const ranges = (type: number) =>
     perm
       .filter(({ permType }) => permType === type || permType === Type.READWRITE)
-      .map((one) => `\n\t${rangeText(one)}`)
+      .map(({ key, rangeEnd }) => {
+        const isPrefix = keyOf(prefixEnd(Buffer.from(key, 'latin1'))) === rangeEnd;
+        return `\n\t${rangeText(key, rangeEnd)}${isPrefix ? ` (prefix ${decodeKey(key)})` : ''}`;
+      })
       .join('');
-  return `Role ${role}\nKV Read:${those(Type.READ)}\nKV Write:${those(Type.WRITE)}`;
+  return `Role ${role}\nKV Read:${ranges(Type.READ)}\nKV Write:${ranges(Type.WRITE)}`;
 }
 
-/** Formats a range as `[a, b) (prefix a)`. */
-function rangeText({ key, rangeEnd }: Permission): string {
-  const [from, end] = [textOf(key), textOf(rangeEnd)];
-  if (rangeEnd === '') return from;
-  const range = rangeEnd === '\0' ? `[${from}, <open ended>` : `[${from}, ${end})`;
-  return isPrefix(key, rangeEnd) ? `${range} (prefix ${from})` : range;
+/** Formats a key as `a`, and a range as `[a, b)`. */
+function rangeText(key: string, rangeEnd: string): string {
+  if (rangeEnd === '') return decodeKey(key);
+  return `[${decodeKey(key)}, ${rangeEnd === '\0' ? '<open ended>' : `${decodeKey(rangeEnd)})`}`;
 }
 
-const textOf = (key: string): string => Buffer.from(key, 'latin1').toString();
-
-const isPrefix = (key: string, rangeEnd: string): boolean =>
-  prefixEnd(Buffer.from(key, 'latin1')).toString('latin1') === rangeEnd;
-
-export const accessCommands: readonly Command[] = [
-  ...authCommands,
-  ...userCommands,
-  ...roleCommands,
-];
+const decodeKey = (key: string) => Buffer.from(key, 'latin1').toString();

@@ -1,8 +1,8 @@
 import { existsSync } from 'node:fs';
 import { isIP } from 'node:net';
 import { join, resolve } from 'node:path';
-import { targetAddress } from '../../config/srv.js';
-import { isLoopback } from '../../config/urls.js';
+import { wholeNumber } from '../../config/option.js';
+import { formatAddress, isLoopback } from '../../config/urls.js';
 import {
   Authority,
   AUTHORITY_DAYS,
@@ -15,30 +15,21 @@ import {
 } from '../../tls/authority.js';
 import { type Command, defineCommand, type Globals } from '../command.js';
 import { badArguments } from '../failure.js';
-import { parsed, value } from '../flags.js';
-import { alignedText, jsonLine } from '../print.js';
-import { note, writeOut } from '../stdio.js';
-import { parseWholeNumber } from '../values.js';
+import { parseArgument, parsed, value } from '../flags.js';
+import { alignedLines, note, type Output, writeOut, writeResult } from '../output.js';
 
 /** Where the printed settings expect a member's certificate folder on that member's machine. */
 const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;
 const PEER_PORT = 2380;
 const DEFAULT_VOTERS = 3;
-const DEFAULT_DAYS = 365;
 
 const dir = value('directory of the authority and the certificates', 'certs');
 const days = parsed(
-  daysOf,
+  (text, name) => parseArgument(wholeNumber(1, AUTHORITY_DAYS), text, name),
   'number of days for which the certificates are valid',
-  `${DEFAULT_DAYS}`,
+  '365',
 );
-
-function daysOf(text: string): number {
-  const count = parseWholeNumber(text);
-  if (count >= 1 && count <= AUTHORITY_DAYS) return count;
-  throw badArguments(`--days: expected a number from 1 to ${AUTHORITY_DAYS}, found ${text}`);
-}
 
 /**
  * The name is used as a folder name and as a common name, which has at most 64 characters (RFC
@@ -50,7 +41,7 @@ function checkName(name: string): string {
 }
 
 /** Parses `NAME=HOST,HOST`, or `HOST,HOST` whose first host is also the name. @throws Failure */
-function memberOf(text: string): Holder {
+function parseMember(text: string): Holder {
   const separator = text.indexOf('=');
   const hosts = text.slice(separator + 1).split(',');
   const wrong = hosts.find((host) => !isHost(host));
@@ -72,7 +63,7 @@ function isHost(text: string): boolean {
   return /^(\*\.)?[\w-]+(\.[\w-]+)*$/.test(text) && !/^[\d.]+$/.test(text);
 }
 
-function clientsOf(text: string): Holder[] {
+function parseClients(text: string): Holder[] {
   return text === '' ? [] : text.split(',').map((name) => ({ name: checkName(name), hosts: [] }));
 }
 
@@ -81,82 +72,77 @@ const isMember = ({ hosts }: Holder): boolean => hosts.length > 0;
 const isForPods = ({ hosts }: Holder): boolean => hosts.some((host) => host.startsWith('*.'));
 const isForMachine = (holder: Holder): boolean => isMember(holder) && !isForPods(holder);
 
-function addressOf({ hosts: [host = ''] }: Holder, port: number): string {
-  return targetAddress({ host, port });
-}
-
 function shellWord(text: string): string {
   return /^[\w.,:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
 /** How to use a certificate: a configuration file for a member, shell commands otherwise. */
-function settingsOf(own: Issued, all: readonly Issued[]): string[] {
-  const { name, folder, hosts } = own;
-  const members = all.filter(isForMachine);
+function formatSettings(own: Issued, all: readonly Issued[]): string {
+  const { name, folder } = own;
+  const addresses = (port: number) =>
+    all.filter(isForMachine).map(({ hosts: [host = ''] }) => formatAddress(host, port));
   if (isForPods(own)) {
-    return [
-      `# For the Helm chart, with --set tls.existingSecret=${name}-tls:`,
-      `kubectl create secret generic ${name}-tls --from-file=${shellWord(folder)}`,
-    ];
+    return (
+      `# For the Helm chart, with --set tls.existingSecret=${name}-tls:\n` +
+      `kubectl create secret generic ${name}-tls --from-file=${shellWord(folder)}\n`
+    );
   }
-  if (!isMember(own)) {
-    const endpoints = members.map((member) => `https://${addressOf(member, CLIENT_PORT)}`);
-    return [
-      `# For the client ${name}:`,
-      `export RAFTKV_CERT_DIR=${shellWord(resolve(folder))}`,
-      ...(members.length === 0 ? [] : [`export RAFTKV_ENDPOINTS=${shellWord(endpoints.join())}`]),
-    ];
+  const [host] = own.hosts;
+  if (host === undefined) {
+    const endpoints = addresses(CLIENT_PORT)
+      .map((address) => `https://${address}`)
+      .join();
+    return (
+      `# For the client ${name}:\n` +
+      `export RAFTKV_CERT_DIR=${shellWord(resolve(folder))}\n` +
+      (endpoints && `export RAFTKV_ENDPOINTS=${shellWord(endpoints)}\n`)
+    );
   }
-  const [host = ''] = hosts;
-  const listenHost = isLoopback(host) ? host : '0.0.0.0';
-  const listenUrl = (port: number) => `https://${targetAddress({ host: listenHost, port })}`;
+  const peers = addresses(PEER_PORT);
+  const peerUrl = `https://${formatAddress(host, PEER_PORT)}`;
+  const isLocal = isLoopback(host);
   return [
-    `# For the member ${name}. Copy ${folder} to ${INSTALLED_FOLDER} on ${host}.`,
-    `name: ${name}`,
-    `tls-dir: ${INSTALLED_FOLDER}`,
-    `listen-client-urls: ${listenUrl(CLIENT_PORT)}`,
-    ...(listenHost === '0.0.0.0' ? [] : [`listen-peer-urls: ${listenUrl(PEER_PORT)}`]),
-    `initial-advertise-peer-urls: https://${addressOf(own, PEER_PORT)}`,
-    '# Each of these must exist. When you replace a member, delete its folder.',
-    `join: "${members.map((member) => addressOf(member, PEER_PORT)).join()}"`,
-    ...(members.length < DEFAULT_VOTERS ? ['voters: 1'] : []),
-  ];
+    `# For the member ${name}. Copy ${folder} to ${INSTALLED_FOLDER} on ${host}.\n`,
+    `name: ${name}\n`,
+    `tls-dir: ${INSTALLED_FOLDER}\n`,
+    `listen-client-urls: https://${formatAddress(isLocal ? host : '0.0.0.0', CLIENT_PORT)}\n`,
+    isLocal ? `listen-peer-urls: ${peerUrl}\n` : '',
+    `initial-advertise-peer-urls: ${peerUrl}\n`,
+    '# Each of these hosts must exist. When you replace a member, delete its certificate folder.\n',
+    `join: "${peers.join()}"\n`,
+    peers.length < DEFAULT_VOTERS ? 'voters: 1\n' : '',
+  ].join('');
 }
 
-const dayOf = (ms: number): string => new Date(ms).toISOString().slice(0, 10);
+const formatDay = (time: number | string) => new Date(time).toISOString().slice(0, 10);
 
-interface Row {
-  readonly name: string;
-  readonly kind: 'authority' | 'member' | 'client';
-  readonly expiresAt: number;
-  readonly path: string;
-  readonly hosts: readonly string[];
+interface Row extends Issued {
+  /** Omitted for a member or a client. */
+  readonly kind?: 'authority';
 }
 
-function rowOf(issued: Issued): Row {
-  const { name, expiresAt, folder: path, hosts } = issued;
-  return { name, kind: isMember(issued) ? 'member' : 'client', expiresAt, path, hosts };
-}
-
-/** @param more text after the table, unless the format is JSON */
-async function printList({ format }: Globals, rows: readonly Row[], more = ''): Promise<void> {
-  if (format === 'json') {
-    const list = rows.map((row) => ({ ...row, expiresAt: new Date(row.expiresAt).toISOString() }));
-    await writeOut(jsonLine(list));
-    return;
-  }
-  const cells = rows.map(({ name, kind, expiresAt, path, hosts }) => {
-    const end = `${dayOf(expiresAt)}${expiresAt <= Date.now() ? ' (expired)' : ''}`;
-    return [name, kind, end, path, hosts.join()];
+/** Prints a table, and then `more`. With -w json it prints only the list. */
+function printList(globals: Globals, rows: readonly Row[], more: Output = []): Promise<void> {
+  const list = rows.map((row) => ({
+    name: row.name,
+    kind: row.kind ?? (isMember(row) ? 'member' : 'client'),
+    expiresAt: new Date(row.expiresAt).toISOString(),
+    path: row.folder,
+    hosts: row.hosts,
+  }));
+  const cells = list.map(({ name, kind, expiresAt, path, hosts }) => {
+    const remark = Date.parse(expiresAt) <= Date.now() ? ' (expired)' : '';
+    return [name, kind, formatDay(expiresAt) + remark, path, hosts.join()];
   });
-  await writeOut([alignedText([['NAME', 'KIND', 'EXPIRES', 'PATH', 'HOSTS'], ...cells]), more]);
+  const table = alignedLines([['NAME', 'KIND', 'EXPIRES', 'PATH', 'HOSTS'], ...cells]);
+  return writeResult(globals, list, [...table, ...more]);
 }
 
 function warnIfShortened(authority: Authority, issued: readonly Issued[]): void {
   if (issued.every(({ expiresAt }) => expiresAt < authority.expiresAt)) return;
   note(
-    `The authority expires on ${dayOf(authority.expiresAt)}, and so do these certificates. ` +
-      'Change to a new authority before that day.',
+    `The authority expires on ${formatDay(authority.expiresAt)}, and so do these certificates. ` +
+      'Switch to a new authority before that day.',
   );
 }
 
@@ -171,11 +157,11 @@ const create = defineCommand({
   usage: 'certs create [members...]',
   description:
     'Creates certificates for members and clients, and prints their settings. ' +
-    'Also creates an authority, unless --dir has one. A member is NAME=HOST, with further ' +
-    'host names and IP addresses after commas. The other members use the first one. ' +
-    'Never replaces a file.',
+    'Also creates a certificate authority, unless --dir has one. Give each member as NAME=HOST, ' +
+    'with any further host names and IP addresses after commas. The other members connect to the ' +
+    'first host. Never replaces a file.',
   flags: {
-    clients: parsed(clientsOf, 'comma-separated names of clients, which are also their users'),
+    clients: parsed(parseClients, 'comma-separated client names, which are also the user names'),
     dir,
     days,
   },
@@ -184,7 +170,7 @@ const create = defineCommand({
     'raftkv certs create --clients alice  # one more client',
   ],
   async run({ args, flags, globals }) {
-    const holders = [...args.map(memberOf), ...flags.clients];
+    const holders = [...args.map(parseMember), ...flags.clients];
     const names = holders.map(({ name }) => name);
     if (names.length === 0) {
       throw badArguments('name members or clients: raftkv certs create n1=h1 n2=h2 --clients root');
@@ -209,8 +195,8 @@ const create = defineCommand({
     for (const holder of holders) await authority.issue(holder, flags.days);
     const all = await listIssued(flags.dir);
     const created = names.map((name) => find(all, name, flags.dir));
-    const settings = created.map((own) => `\n${settingsOf(own, all).join('\n')}\n`);
-    await printList(globals, created.map(rowOf), settings.join(''));
+    const settings = created.map((own) => `\n${formatSettings(own, all)}`);
+    await printList(globals, created, settings);
     warnIfShortened(authority, created);
   },
 });
@@ -225,18 +211,18 @@ const renew = defineCommand({
   async run({ args, flags, globals }) {
     const authority = await Authority.open(flags.dir);
     const before = await listIssued(flags.dir);
-    const holderOf = (text: string): Holder => {
+    const parseHolder = (text: string): Holder => {
       if (!text.includes('=')) return find(before, text, flags.dir);
-      const member = memberOf(text);
+      const member = parseMember(text);
       if (isMember(find(before, member.name, flags.dir))) return member;
       throw badArguments(`${member.name} is a client, which has no hosts`);
     };
-    const holders = args.length === 0 ? before : args.map(holderOf);
+    const holders = args.length === 0 ? before : args.map(parseHolder);
     for (const holder of holders) await authority.renew(holder, flags.days);
     const after = await listIssued(flags.dir);
     const renewed = holders.map(({ name }) => find(after, name, flags.dir));
     const advice = '\nCopy each tls.crt to the member or client that uses it.\n';
-    await printList(globals, renewed.map(rowOf), advice);
+    await printList(globals, renewed, [advice]);
     warnIfShortened(authority, renewed);
   },
 });
@@ -249,8 +235,8 @@ const list = defineCommand({
   async run({ flags, globals }) {
     const path = authorityFiles(flags.dir).cert;
     const expiresAt = Date.parse((await readCertificate(path)).validTo);
-    const authority: Row = { name: 'ca', kind: 'authority', expiresAt, path, hosts: [] };
-    await printList(globals, [authority, ...(await listIssued(flags.dir)).map(rowOf)]);
+    const authority: Row = { name: 'ca', kind: 'authority', expiresAt, folder: path, hosts: [] };
+    await printList(globals, [authority, ...(await listIssued(flags.dir))]);
   },
 });
 
@@ -263,7 +249,7 @@ const settings = defineCommand({
   examples: ['raftkv certs settings n1 > n1.yaml', 'eval "$(raftkv certs settings root)"'],
   async run({ args: [name = ''], flags }) {
     const all = await listIssued(flags.dir);
-    await writeOut([`${settingsOf(find(all, name, flags.dir), all).join('\n')}\n`]);
+    await writeOut([formatSettings(find(all, name, flags.dir), all)]);
   },
 });
 

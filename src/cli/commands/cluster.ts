@@ -1,13 +1,14 @@
 import type { Client } from '../../client/client.js';
-import { ClientError } from '../../client/errors.js';
+import { ClientError, hasReason } from '../../client/errors.js';
 import { nameIn } from '../../client/messages.js';
 import type { Answer } from '../../client/types.js';
 import { formatGoDuration } from '../../config/go-flags.js';
 import { initialClusterText } from '../../config/initial-cluster.js';
+import { urls, voterCount } from '../../config/option.js';
+import { urlsOf } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
-import { voterCountProblem } from '../../lib/voters.js';
-import { counted, shownName } from '../../member/status/checks.js';
+import { counted } from '../../member/status/checks.js';
 import { notStoring } from '../../member/status/verdict.js';
 import {
   type AlarmMember,
@@ -15,52 +16,65 @@ import {
   type AlarmResponse,
   AlarmType,
   ClusterService,
+  type HashKVResponse,
   KVService,
   MaintenanceService,
   type Member,
+  type ResponseHeader,
   type StatusResponse,
 } from '../../rpc/generated/etcdserverpb.js';
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
-import { Status } from '../../rpc/status.js';
-import { missingVoters } from '../cluster-view.js';
+import { askForStatus, missingVoters } from '../cluster-view.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
-import { request, withClient, withEndpoint, writeResponse } from '../connect.js';
-import { badArguments, commandError, ExitCode, explainEndpoint } from '../failure.js';
-import { integer, parsed, toggle } from '../flags.js';
-import { withMemberName } from '../member-names.js';
-import { fieldLines, humanBytes, jsonLine, plainMessage, printRows, quote } from '../print.js';
-import { withProgress } from '../progress.js';
-import { note, writeOut } from '../stdio.js';
-import { consistencyOf, idOf } from '../values.js';
+import {
+  askEach,
+  explainEndpoint,
+  onlyAt,
+  request,
+  send,
+  withClient,
+  writeResponse,
+} from '../connect.js';
+import { badArguments, commandError, ExitCode } from '../failure.js';
+import { consistency, integer, parseArgument, parsed, toggle } from '../flags.js';
+import { findMember } from '../member-names.js';
+import {
+  fieldLines,
+  formatRows,
+  humanBytes,
+  note,
+  plainMessage,
+  quote,
+  withProgress,
+  writeLine,
+  writeResult,
+} from '../output.js';
 
 const MEMBER_COLUMNS = ['ID', 'STATUS', 'NAME', 'PEER ADDRS', 'CLIENT ADDRS', 'IS LEARNER'];
 
-/** Formats an ID like Go's %16x. */
-const padded = (id: bigint): string => formatId(id).padStart(16);
-
-const peerUrls = parsed(peerUrlsOf, 'comma-separated peer URLs of the member');
-
-/** The URLs in `--peer-urls`. @throws Failure */
-export function peerUrlsOf(text: string): string[] {
-  const urls = text.split(',').map((url) => url.trim());
-  const wrong = urls.find(
-    (url) => !/^(https?:\/\/(\[[\da-f:.%]+\]|[^:[\]@/]+):\d{1,5}|unixs?:\/\/.+)$/i.test(url),
-  );
-  if (wrong === undefined) return urls;
-  throw badArguments(`--peer-urls: expected URLs such as http://h4:2380, found "${wrong}"`);
+/** Confirms a membership change. The IDs are padded like Go's %16x. */
+function changeLine({ ID }: { ID: bigint }, change: string, { clusterId }: ResponseHeader): string {
+  const [member, cluster] = [ID, clusterId].map((id) => formatId(id).padStart(16));
+  return `Member ${member} ${change} cluster ${cluster}`;
 }
+
+/** The flag --peer-urls. */
+export const peerUrls = parsed(
+  (text, name) => urlsOf(parseArgument(urls, text, name)),
+  'comma-separated peer URLs of the member',
+);
 
 /** The environment variables to start a new member with. */
 export function joiningSettings(
   name: string,
-  { ID, peerURLs }: Member,
+  { ID, peerURLs }: Pick<Member, 'ID' | 'peerURLs'>,
   members: readonly Member[],
 ): Record<string, string> {
   const named = members.map((other) => ({
     ...other,
-    name: other.ID === ID ? name : shownName({ id: other.ID, name: other.name }),
+    name: other.ID === ID ? name : other.name || formatId(other.ID),
   }));
   return {
     RAFTKV_NAME: name,
@@ -76,20 +90,22 @@ export function settingLines(settings: Readonly<Record<string, string>>): string
     .join('\n');
 }
 
+const cluster = toggle('use all endpoints from the cluster member list');
+
 const memberCommands = [
   request({
     usage: 'member list',
     description:
       'Lists all members in the cluster. Columns of -w simple: ' +
       `${MEMBER_COLUMNS.join(', ').toLowerCase()}.`,
-    flags: { consistency: parsed(consistencyOf, 'l: linearizable, s: serializable', 'l') },
+    flags: { consistency },
     examples: [
       'raftkv member list -w table',
-      'raftkv member list --consistency s  # also without a leader',
+      'raftkv member list --consistency s  # works without a leader',
     ],
     hasTable: true,
     method: ClusterService.MemberList,
-    request: (call) => ({ linearizable: call.flags.consistency === 'linearizable' }),
+    request: ({ flags }) => ({ linearizable: flags.consistency.isLinearizable }),
     simple: ({ members }, { globals }) => {
       const rows = members.map(({ ID, name, peerURLs, clientURLs, isLearner }) => [
         formatId(ID),
@@ -99,16 +115,15 @@ const memberCommands = [
         clientURLs.join(),
         `${isLearner}`,
       ]);
-      return printRows(globals, MEMBER_COLUMNS, rows);
+      return formatRows(globals, MEMBER_COLUMNS, rows);
     },
   }),
   request({
     usage: 'member add <name>',
     description:
       'Adds a member to the cluster. Prints the environment variables to start it with. ' +
-      'A learner does not vote until it is ' +
-      'promoted. This is safer: ' +
-      'a voting member that does not start reduces the fault tolerance of the cluster.',
+      'A learner does not vote until it is promoted. It is the safer choice, because a voting ' +
+      'member that does not start reduces the fault tolerance of the cluster.',
     flags: { 'peer-urls': peerUrls, learner: toggle('add the member as a learner') },
     examples: [
       'raftkv member add n4 --peer-urls http://h4:2380 --learner  # then start it, and promote it',
@@ -117,90 +132,67 @@ const memberCommands = [
     request: ({ flags }) => ({ peerURLs: flags['peer-urls'], isLearner: flags.learner }),
     simple: ({ header, member, members }, { args: [name = ''] }) => {
       if (member === undefined) return [];
-      const how = member.isLearner ? 'added as learner to' : 'added to';
-      return (
-        `Member ${padded(member.ID)} ${how} cluster ${padded(header.clusterId)}\n\n` +
-        settingLines(joiningSettings(name, member, members))
+      const line = changeLine(
+        member,
+        member.isLearner ? 'added as learner to' : 'added to',
+        header,
       );
+      return `${line}\n\n${settingLines(joiningSettings(name, member, members))}`;
     },
   }),
-  withMemberName(
-    request({
-      usage: 'member remove <name or ID>',
-      description:
-        'Removes a member from the cluster. The member stops, and its ID cannot be used again.',
-      examples: ['raftkv member remove n3', 'raftkv member remove 8a3789516544c8da'],
-      method: ClusterService.MemberRemove,
-      request: ({ args }) => ({ ID: idOf(args[0]) }),
-      simple: changed('removed from'),
-    }),
-  ),
-  withMemberName(
-    request({
-      usage: 'member update <name or ID>',
-      description: 'Changes the peer URLs of a member',
-      flags: { 'peer-urls': peerUrls },
-      examples: [
-        'raftkv member update n3 --peer-urls http://new-host:2380  # before moving the member',
-      ],
-      method: ClusterService.MemberUpdate,
-      request: (call) => ({ ID: idOf(call.args[0]), peerURLs: call.flags['peer-urls'] }),
-      simple: changed('updated in'),
-    }),
-  ),
-  withMemberName(
-    request({
-      usage: 'member promote <name or ID>',
-      description: 'Promotes a learner that has caught up with the leader to a voting member',
-      examples: ['raftkv member promote n3'],
-      method: ClusterService.MemberPromote,
-      request: ({ args }) => ({ ID: idOf(args[0]) }),
-      simple: changed('promoted in'),
-    }),
-  ),
+  request({
+    usage: 'member remove <name or ID>',
+    description:
+      'Removes a member from the cluster. The member stops, and its ID cannot be used again.',
+    examples: ['raftkv member remove n3', 'raftkv member remove 8a3789516544c8da'],
+    method: ClusterService.MemberRemove,
+    request: findMember,
+    simple: ({ header }, { sent }) => changeLine(sent, 'removed from', header),
+  }),
+  request({
+    usage: 'member update <name or ID>',
+    description: 'Changes the peer URLs of a member',
+    flags: { 'peer-urls': peerUrls },
+    examples: [
+      'raftkv member update n3 --peer-urls http://new-host:2380  # before moving the member',
+    ],
+    method: ClusterService.MemberUpdate,
+    request: async (call) => ({ ...(await findMember(call)), peerURLs: call.flags['peer-urls'] }),
+    simple: ({ header }, { sent }) => changeLine(sent, 'updated in', header),
+  }),
+  request({
+    usage: 'member promote <name or ID>',
+    description: 'Promotes a learner that has caught up with the leader to a voting member',
+    examples: ['raftkv member promote n3'],
+    method: ClusterService.MemberPromote,
+    request: findMember,
+    simple: ({ header }, { sent }) => changeLine(sent, 'promoted in', header),
+  }),
   request({
     usage: 'member set-voters <number>',
     description:
-      'Sets the number of voters of a self-managed cluster, which then moves the votes itself. ' +
-      'The number must be odd: three voters survive one failure, five survive two.',
+      'Sets the number of voters of a self-managed cluster. The cluster then promotes or demotes ' +
+      'members by itself. The number must be odd. Three voters survive one failure, and five ' +
+      'survive two.',
     examples: ['raftkv member set-voters 5'],
     method: ClusterStatusService.SetVoters,
-    request: ({ args }) => ({ voters: voterCountIn(args) }),
-    simple: ({ previousVoters, members }, { args }) => {
-      const voters = voterCountIn(args);
+    request: ({ args: [text = ''] }) => ({
+      voters: parseArgument(voterCount, text, 'voters'),
+    }),
+    simple({ previousVoters, members }, { sent: { voters } }) {
       const line = `Number of voters set to ${voters} (was ${previousVoters})`;
       if (members >= voters) return line;
-      const lacking = voters - members;
-      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${lacking} more`;
+      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${voters - members} more`;
     },
   }),
 ];
 
-/** @throws Failure */
-function voterCountIn([text = '']: readonly string[]): number {
-  const problem = /^\d+$/.test(text)
-    ? voterCountProblem(Number(text))
-    : `expected a number such as 5, found "${text}"`;
-  if (problem !== null) throw badArguments(`voters: ${problem}`);
-  return Number(text);
-}
-
-/** Formats the confirmation for a change to the member that the first argument names. */
-function changed(how: string) {
-  return ({ header }: { header: { clusterId: bigint } }, { args }: { args: readonly string[] }) =>
-    `Member ${padded(idOf(args[0]))} ${how} cluster ${padded(header.clusterId)}`;
-}
-
-const cluster = toggle('use all endpoints from the cluster member list');
-
 type ClusterCall = Invocation<{ cluster: typeof cluster }>;
 
 /** The endpoints in --endpoints or, with --cluster, those in the member list. */
-async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
-  if (!call.flags.cluster) return call.globals.endpoints;
-  const { members } = await withClient(call.globals, (client) =>
-    client.call(ClusterService.MemberList, {}),
-  );
+async function selectEndpoints({ flags, globals }: ClusterCall): Promise<readonly string[]> {
+  if (!flags.cluster) return globals.endpoints;
+  const { members } = await send(globals, ClusterService.MemberList, {});
   const endpoints = members.flatMap(({ clientURLs }) => clientURLs);
   if (endpoints.length === 0) {
     throw commandError('no member has a client URL; omit --cluster, or use `raftkv status`');
@@ -211,56 +203,51 @@ async function endpointsOf(call: ClusterCall): Promise<readonly string[]> {
   return endpoints;
 }
 
-/** Asks all endpoints, and reports those that fail. Returns the exit code. */
-async function askEach<Request, Response extends object>(
+/** The titles of columns, each with the function that returns its cell. */
+type Columns<Response> = Record<string, (response: Answer<Response>) => string | number | boolean>;
+
+/** Prints the response of each endpoint, and reports those that fail. Returns the exit code. */
+async function printEach<Request, Response extends object>(
   call: ClusterCall,
-  [what, name]: readonly [what: string, name: string],
   method: Method<Request, Response>,
   fields: Input<Request>,
-  columns: readonly string[],
-  row: (response: Answer<Response>) => readonly string[],
+  columns: Columns<Response>,
 ): Promise<number> {
   const { globals } = call;
-  const endpoints = await endpointsOf(call);
-  const answers = await Promise.allSettled(
-    endpoints.map((endpoint) =>
-      withEndpoint(globals, endpoint, (client) => client.call(method, fields)),
-    ),
+  const { answers, failures } = await askEach(await selectEndpoints(call), (endpoint) =>
+    send(onlyAt(globals, endpoint), method, fields),
   );
-  const found = answers.flatMap((answer, position) => {
-    const endpoint = endpoints[position] ?? '';
-    if (answer.status === 'fulfilled') return [{ endpoint, response: answer.value }];
-    note(`Failed to get the ${what} of endpoint ${endpoint} (${explainEndpoint(answer.reason)})`);
-    return [];
-  });
-  if (globals.format === 'json') {
-    const list = found.map(({ endpoint, response }) => ({
-      Endpoint: endpoint,
-      [name]: plainMessage(method.response, response),
-    }));
-    await writeOut(jsonLine(list.length === 0 ? null : list));
-  } else if (globals.format === 'fields') {
-    for (const { endpoint, response } of found) {
-      await writeOut([
-        ...fieldLines(method.response, response, globals.hex),
-        `"Endpoint" : ${quote(endpoint)}\n\n`,
-      ]);
-    }
-  } else {
-    await writeOut(
-      printRows(
-        globals,
-        ['ENDPOINT', ...columns],
-        found.map((one) => [one.endpoint, ...row(one.response)]),
-      ),
-    );
+  noteFailures(method.name === 'HashKV' ? 'hash' : 'status', failures);
+  const list = answers.map(({ endpoint, answer }) => ({
+    Endpoint: endpoint,
+    [method.name]: plainMessage(method.response, answer),
+  }));
+  const lines = answers.flatMap(({ endpoint, answer }) => [
+    ...fieldLines(method.response, answer, globals.hex),
+    `"Endpoint" : ${quote(endpoint)}\n\n`,
+  ]);
+  const rows = answers.map(({ endpoint, answer }) => [
+    endpoint,
+    ...Object.values(columns).map((cell) => String(cell(answer))),
+  ]);
+  const table = formatRows(globals, ['ENDPOINT', ...Object.keys(columns)], rows);
+  await writeResult(
+    globals,
+    list.length > 0 ? list : null,
+    globals.format === 'fields' ? lines : table,
+  );
+  return failures.length === 0 ? ExitCode.ok : ExitCode.error;
+}
+
+function noteFailures(subject: string, failures: { endpoint: string; error: Error }[]): void {
+  for (const { endpoint, error } of failures) {
+    note(`Failed to get the ${subject} of endpoint ${endpoint} (${explainEndpoint(error)})`);
   }
-  return found.length === endpoints.length ? ExitCode.ok : ExitCode.error;
 }
 
 /** The columns of the status of an endpoint, as etcdctl has them. */
-const STATUS: Record<string, (status: StatusResponse) => string | number | boolean> = {
-  ID: ({ header }) => formatId(header?.memberId ?? 0n),
+const STATUS: Columns<StatusResponse> = {
+  ID: ({ header }) => formatId(header.memberId),
   VERSION: ({ version }) => version,
   'STORAGE VERSION': ({ storageVersion }) => storageVersion,
   'DB SIZE': ({ dbSize }) => humanBytes(dbSize),
@@ -268,7 +255,7 @@ const STATUS: Record<string, (status: StatusResponse) => string | number | boole
   'PERCENTAGE NOT IN USE': ({ dbSize, dbSizeInUse }) =>
     `${100 - Math.floor((dbSizeInUse * 100) / (dbSize || 1))}%`,
   QUOTA: ({ dbSizeQuota }) => humanBytes(dbSizeQuota),
-  'IS LEADER': ({ header, leader }) => leader === header?.memberId,
+  'IS LEADER': ({ header, leader }) => leader === header.memberId,
   'IS LEARNER': ({ isLearner }) => isLearner,
   'RAFT TERM': ({ raftTerm }) => raftTerm,
   'RAFT INDEX': ({ raftIndex }) => raftIndex,
@@ -277,7 +264,11 @@ const STATUS: Record<string, (status: StatusResponse) => string | number | boole
   'DOWNGRADE TARGET VERSION': ({ downgradeInfo }) => downgradeInfo?.targetVersion ?? '',
   'DOWNGRADE ENABLED': ({ downgradeInfo }) => downgradeInfo?.enabled ?? false,
 };
-const STATUS_COLUMNS = Object.keys(STATUS);
+
+const HASH: Columns<HashKVResponse> = {
+  HASH: ({ hash }) => hash,
+  'HASH REVISION': ({ hashRevision }) => hashRevision,
+};
 
 /** Returns a function that returns the time since this call, as Go prints it. */
 function stopwatch(): () => string {
@@ -285,37 +276,26 @@ function stopwatch(): () => string {
   return () => formatGoDuration(performance.now() - started);
 }
 
-interface Health {
-  readonly endpoint: string;
-  readonly health: boolean;
-  readonly took: string;
-  readonly error?: string;
-}
-
 /**
  * Checks a member with a linearizable read, as etcdctl does. "Permission denied" also proves a
  * quorum. A member of a cluster with alarms is not healthy.
  */
-export async function checkHealth(globals: Globals, endpoint: string): Promise<Health> {
+export async function checkHealth(globals: Globals, endpoint: string) {
   const took = stopwatch();
-  try {
-    const error = await withEndpoint(globals, endpoint, async (client) => {
-      await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
-        if (!(thrown instanceof ClientError) || thrown.status !== Status.PERMISSION_DENIED) {
-          throw thrown;
-        }
-      });
-      const { names, hasLeader } = await missingVoters(client);
-      if (hasLeader) return notStoring(names);
-      const { alarms } = await client.call(MaintenanceService.Alarm, {});
-      const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
-      return active === '' ? null : `Active Alarm(s): ${active}`;
+  const error = await withClient(onlyAt(globals, endpoint), async (client) => {
+    await client.call(KVService.Range, { key: 'health' }).catch((thrown: unknown) => {
+      if (!hasReason(thrown, 'PERMISSION_DENIED')) throw thrown;
     });
-    return { endpoint, health: error === null, took: took(), ...(error !== null && { error }) };
-  } catch (thrown) {
-    if (!(thrown instanceof ClientError)) throw thrown;
-    return { endpoint, health: false, took: took(), error: explainEndpoint(thrown) };
-  }
+    const { names, hasLeader } = await missingVoters(client);
+    if (hasLeader) return notStoring(names);
+    const { alarms } = await client.call(MaintenanceService.Alarm, {});
+    const active = alarms.map(({ alarm }) => `${nameIn(AlarmType, alarm)} `).join('');
+    return active === '' ? undefined : `Active Alarm(s): ${active}`;
+  }).catch((thrown: unknown) => {
+    if (thrown instanceof ClientError) return explainEndpoint(thrown);
+    throw thrown;
+  });
+  return { endpoint, health: error === undefined, took: took(), error };
 }
 
 const endpointCommands: readonly Command[] = [
@@ -328,72 +308,49 @@ const endpointCommands: readonly Command[] = [
     async run(call) {
       const { globals } = call;
       const list = await Promise.all(
-        (await endpointsOf(call)).map((endpoint) => checkHealth(globals, endpoint)),
+        (await selectEndpoints(call)).map((endpoint) => checkHealth(globals, endpoint)),
       );
-      const rows = list.map(({ endpoint, health, took, error = '' }) => [
-        endpoint,
-        `${health}`,
-        took,
-        error,
-      ]);
-      const columns = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
-      if (globals.format === 'json') {
-        await writeOut(jsonLine(list));
-      } else if (globals.format !== 'simple') {
-        await writeOut(printRows({ ...globals, format: 'table' }, columns, rows));
-      } else {
-        for (const { endpoint, took, error } of list) {
-          if (error !== undefined) {
-            note(`${endpoint} is unhealthy: failed to commit proposal: ${error}`);
+      if (globals.format === 'simple') {
+        for (const { endpoint, health, took, error } of list) {
+          if (health) {
+            await writeLine(
+              `${endpoint} is healthy: successfully committed proposal: took = ${took}`,
+            );
           } else {
-            await writeOut([
-              `${endpoint} is healthy: successfully committed proposal: took = ${took}\n`,
-            ]);
+            note(`${endpoint} is unhealthy: failed to commit proposal: ${error}`);
           }
         }
+      } else {
+        const head = ['ENDPOINT', 'HEALTH', 'TOOK', 'ERROR'];
+        const rows = list.map((one) => [one.endpoint, `${one.health}`, one.took, one.error ?? '']);
+        await writeResult(globals, list, formatRows({ ...globals, format: 'table' }, head, rows));
       }
-      if (list.some(({ health }) => !health)) {
-        throw commandError('unhealthy cluster');
-      }
+      if (list.some(({ health }) => !health)) throw commandError('unhealthy cluster');
     },
   }),
   defineCommand({
     usage: 'endpoint status',
     description:
       'Prints the status of the endpoints in --endpoints. Columns of -w simple: endpoint, ' +
-      `${STATUS_COLUMNS.join(', ').toLowerCase()}. ` +
-      'The version is the one of etcd that the member is compatible with. ' +
-      'raftkv status shows the version of raftkv.',
+      `${Object.keys(STATUS).join(', ').toLowerCase()}. ` +
+      'The version is the etcd version that the member is compatible with; ' +
+      '`raftkv status` shows the raftkv version.',
     flags: { cluster },
     examples: ['raftkv endpoint status --cluster -w table  # the whole cluster'],
     hasTable: true,
-    run(call) {
-      const { Status } = MaintenanceService;
-      return askEach(call, ['status', 'Status'], Status, {}, STATUS_COLUMNS, (status) =>
-        Object.values(STATUS).map((value) => String(value(status))),
-      );
-    },
+    run: (call) => printEach(call, MaintenanceService.Status, {}, STATUS),
   }),
   defineCommand({
     usage: 'endpoint hashkv',
     description:
       'Prints a hash of the keys and their history for each endpoint. ' +
-      'Members with the same compaction ' +
-      'revision must have the same hash at the same revision.',
+      'Members with the same compaction revision must have the same hash at the same revision.',
     flags: { cluster, rev: integer('maximum revision to hash; 0: the latest', 0) },
     examples: [
       'raftkv endpoint hashkv --cluster --rev 1200 -w table  # compares all members at a revision',
     ],
     hasTable: true,
-    run(call) {
-      const { HashKV } = MaintenanceService;
-      const revision = call.flags.rev;
-      const columns = ['HASH', 'HASH REVISION'];
-      return askEach(call, ['hash', 'HashKV'], HashKV, { revision }, columns, (one) => [
-        `${one.hash}`,
-        `${one.hashRevision}`,
-      ]);
-    },
+    run: (call) => printEach(call, MaintenanceService.HashKV, { revision: call.flags.rev }, HASH),
   }),
 ];
 
@@ -416,9 +373,9 @@ const maintenanceCommands: readonly Command[] = [
   defineCommand({
     usage: 'alarm list',
     description:
-      'Lists all alarms. NOSPACE: the quota is exceeded. CORRUPT: ' +
-      'the data of a member differs from the other members. ' +
-      'RESTORED: the cluster has lost its data, and has returned from a backup. ' +
+      'Lists all alarms. NOSPACE: the storage quota is exceeded. ' +
+      "CORRUPT: a member's data differs from the data of the other members. " +
+      'RESTORED: the cluster lost its data, and was restored from a backup. ' +
       'DIVERGED: a member has acknowledged writes that the cluster has lost.',
     examples: ['raftkv alarm list  # prints nothing when there is no alarm'],
     async run({ globals }) {
@@ -429,7 +386,7 @@ const maintenanceCommands: readonly Command[] = [
   defineCommand({
     usage: 'alarm disarm',
     description:
-      'Disarms all alarms. Replace a corrupt member first. NOSPACE usually ends by itself.',
+      'Disarms all alarms. Replace a corrupt member first. NOSPACE usually clears by itself.',
     examples: ['raftkv alarm disarm'],
     run: ({ globals }) =>
       withClient(globals, async (client) => {
@@ -449,8 +406,7 @@ const maintenanceCommands: readonly Command[] = [
     usage: 'defrag',
     description:
       'Defragments the storage of the endpoints in --endpoints. ' +
-      'Members free most space by themselves ' +
-      'after a compaction; this frees the rest. ' +
+      'Members free most space by themselves after a compaction; this frees the rest. ' +
       'Endpoints are defragmented one after the other, and continue to serve requests.',
     flags: { cluster },
     examples: [
@@ -459,18 +415,15 @@ const maintenanceCommands: readonly Command[] = [
     hasTable: true,
     async run(call) {
       let exitCode: number = ExitCode.ok;
-      const endpoints = await endpointsOf(call);
+      const endpoints = await selectEndpoints(call);
       for (const [position, endpoint] of endpoints.entries()) {
         const took = stopwatch();
         try {
           await withProgress(
             `Defragmenting ${endpoint} (${position + 1} of ${endpoints.length})`,
-            () =>
-              withEndpoint(call.globals, endpoint, (client) =>
-                client.call(MaintenanceService.Defragment, {}),
-              ),
+            () => send(onlyAt(call.globals, endpoint), MaintenanceService.Defragment, {}),
           );
-          await writeOut([`Finished defragmenting etcd member[${endpoint}]. took ${took()}\n`]);
+          await writeLine(`Finished defragmenting etcd member[${endpoint}]. took ${took()}`);
         } catch (thrown) {
           exitCode = ExitCode.error;
           note(
@@ -482,41 +435,32 @@ const maintenanceCommands: readonly Command[] = [
       return exitCode;
     },
   }),
-  withMemberName(
-    defineCommand({
-      usage: 'move-leader <name or ID>',
-      description:
-        'Transfers leadership to a member. One of the --endpoints must be the current leader.',
-      examples: ['raftkv move-leader n2  # before the leader is restarted'],
-      async run({ args, globals }) {
-        const targetID = idOf(args[0]);
-        for (const endpoint of globals.endpoints) {
-          const hasMoved = await withEndpoint(globals, endpoint, async (client) => {
-            const { header, leader } = await client
-              .call(MaintenanceService.Status, {})
-              .catch((thrown: unknown) => {
-                if (globals.endpoints.length === 1) throw thrown;
-                note(
-                  `Failed to get the status of endpoint ${endpoint} (${asError(thrown).message})`,
-                );
-                return { header: undefined, leader: 0n };
-              });
-            if (leader === 0n || header?.memberId !== leader) return false;
-            const response = await client.call(MaintenanceService.MoveLeader, { targetID });
-            const [from, to] = [leader, targetID].map(formatId);
-            const line = `Leadership transferred from ${from} to ${to}\n`;
-            return writeResponse(globals, MaintenanceService.MoveLeader, response, [line]);
-          });
-          if (hasMoved) return;
-        }
-        const given = globals.endpoints.join(' ');
+  defineCommand({
+    usage: 'move-leader <name or ID>',
+    description:
+      'Transfers leadership to a member. One of the --endpoints must be the current leader.',
+    examples: ['raftkv move-leader n2  # before the leader is restarted'],
+    async run(call) {
+      const { globals } = call;
+      const { ID: targetID } = await findMember(call);
+      const { answers, failures } = await askForStatus(globals);
+      noteFailures('status', failures);
+      const leader = answers.find(({ answer }) => answer.leader === answer.header.memberId);
+      if (leader === undefined) {
         const advice = globals.embeddedDir
-          ? 'run the command on the machine of the leader'
+          ? "run the command on the leader's machine"
           : 'list all members in --endpoints';
-        throw badArguments(`no leader endpoint given at [${given}]; ${advice}`);
-      },
-    }),
-  ),
+        throw badArguments(
+          `no leader endpoint given at [${globals.endpoints.join(' ')}]; ${advice}`,
+        );
+      }
+      const { MoveLeader } = MaintenanceService;
+      const response = await send(onlyAt(globals, leader.endpoint), MoveLeader, { targetID });
+      const [from, to] = [leader.answer.leader, targetID].map(formatId);
+      const line = `Leadership transferred from ${from} to ${to}`;
+      await writeResponse(globals, MoveLeader, response, line);
+    },
+  }),
 ];
 
 export const clusterCommands: readonly Command[] = [

@@ -1,12 +1,10 @@
 import { type EffectiveOption, effectiveOptions } from '../../config/config.js';
 import { formatId } from '../../lib/ids.js';
 import { TlsFileError } from '../../tls/certificate-files.js';
-import { tryBackupDir } from '../backup-checks.js';
 import { type Command, defineCommand } from '../command.js';
 import { commandError, ExitCode } from '../failure.js';
 import { toggle } from '../flags.js';
-import { jsonLine } from '../print.js';
-import { writeOut } from '../stdio.js';
+import { writeResult } from '../output.js';
 
 // Loaded lazily, because this module imports much of the server.
 const installation = () => import('../installation.js');
@@ -18,35 +16,33 @@ const check = defineCommand({
     'environment variables, flags, ' +
     'certificates and keys. Writes, reads and removes a small file in --backup-dir. ' +
     'Accepts all flags of `raftkv server`.',
-  flags: { 'skip-backups': toggle('do not try --backup-dir') },
+  flags: { 'skip-backups': toggle('do not test access to --backup-dir') },
   examples: [
     'raftkv config check /etc/raftkv/n1.yaml  # before a restart',
     'raftkv config check --name n1 --listen-peer-urls http://0.0.0.0:2380',
   ],
   hasServerFlags: true,
   async run(call) {
-    const { checkKeyFiles, readConfig } = await installation();
+    const { checkKeyFiles, readConfig, tryBackupDir } = await installation();
     const { identityAtStart } = await import('../../server/data-directory.js');
-    const { config, warnings: ofOptions } = await readConfig(call);
+    const { config, warnings: optionWarnings } = await readConfig(call);
     await checkKeyFiles(config).catch((thrown: unknown) => {
       // Other commands report a bad TLS file as a wrong argument. Here it is a result of the check.
       throw thrown instanceof TlsFileError ? commandError(thrown.message) : thrown;
     });
     const ids = await identityAtStart(config);
-    const warnings = [...ofOptions];
+    const warnings = [...optionWarnings];
     const tried = call.flags['skip-backups'] ? [] : await tryBackupDir(config);
     for (const { level, found, advice } of tried) {
       if (level === 'error') throw commandError(`${found}; ${advice}`);
       if (level === 'warning') warnings.push(`${found}; ${advice}`);
     }
     const [member, cluster] = ids ? [formatId(ids.memberId), formatId(ids.clusterId)] : [];
-    if (call.globals.format === 'json') {
-      await writeOut(jsonLine({ ok: true, name: config.name, member, cluster, warnings }));
-    } else {
-      const lines = warnings.map((warning) => `warning: ${warning}\n`);
-      const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
-      await writeOut([...lines, `ok: member ${config.name} ${place}\n`]);
-    }
+    const place = ids ? `(${member}) in cluster ${cluster}` : 'will join or bootstrap a cluster';
+    await writeResult(call.globals, { ok: true, name: config.name, member, cluster, warnings }, [
+      ...warnings.map((warning) => `warning: ${warning}\n`),
+      `ok: member ${config.name} ${place}\n`,
+    ]);
   },
 });
 
@@ -67,7 +63,7 @@ const print = defineCommand({
     const read = await (await installation()).readConfig(call);
     const all = effectiveOptions(read, read.config);
     const shown = call.flags.changed ? all.filter(({ source }) => source !== 'default') : all;
-    await writeOut(call.globals.format === 'json' ? jsonLine(shown) : shown.map(yamlLine));
+    await writeResult(call.globals, shown, shown.map(yamlLine));
   },
 });
 
@@ -85,7 +81,7 @@ const doctor = defineCommand({
     'Checks the cluster at --endpoints and, with the options of a member, its ' +
     'configuration, certificates, data directory, disk, backups, ports and peers. ' +
     'Accepts all flags of `raftkv server`. Writes a small ' +
-    'temporary file to measure the disk. Exit code 1 when there is an error.',
+    'temporary file to measure the disk. Exits with code 1 if it finds an error.',
   examples: [
     'raftkv doctor',
     'raftkv doctor /etc/raftkv/n1.yaml  # also checks the member with this configuration',
@@ -94,13 +90,13 @@ const doctor = defineCommand({
   async run(call) {
     const { examine } = await import('../doctor.js');
     const findings = await examine(call);
-    const isWell = findings.every(({ level }) => level !== 'error');
+    const isOk = findings.every(({ level }) => level !== 'error');
     const lines = findings.map(
       ({ check, level, found, advice }) =>
         `${level.padEnd(7)}  ${check.padEnd(14)}  ${found}${advice && `; ${advice}`}\n`,
     );
-    await writeOut(call.globals.format === 'json' ? jsonLine({ ok: isWell, findings }) : lines);
-    return isWell ? ExitCode.ok : ExitCode.error;
+    await writeResult(call.globals, { ok: isOk, findings }, lines);
+    return isOk ? ExitCode.ok : ExitCode.error;
   },
 });
 

@@ -1,4 +1,5 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import { spawn } from 'node:child_process';
+import { once } from 'node:events';
 import * as fs from 'node:fs';
 import { join, relative, resolve } from 'node:path';
 import { text as readText } from 'node:stream/consumers';
@@ -7,11 +8,12 @@ import { initialClusterText, type InitialMember } from '../../config/initial-clu
 import { createPeerSecret } from '../../config/peer-secret.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { sendRequest } from '../../lib/http.js';
+import { counted } from '../../member/status/checks.js';
 import { defineCommand } from '../command.js';
 import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
+import { note, writeLine } from '../output.js';
 import { interruption, requireFreePort } from '../processes.js';
-import { note, writeOut } from '../stdio.js';
 
 const READY_TIMEOUT_MS = 60_000;
 const POLL_MS = 200;
@@ -22,8 +24,7 @@ const SHELL = IS_WINDOWS
   : { run: '', set: 'export ', quote: '', kill: 'kill -9' };
 
 /** The ports and files of a member. */
-export interface Layout {
-  readonly name: string;
+export interface Layout extends InitialMember {
   readonly clientPort: number;
   readonly peerPort: number;
   readonly dataDir: string;
@@ -39,17 +40,16 @@ export function planLayouts(members: number, directory: string, basePort: number
     const etcdPort = position === 0 ? 2379 : 12_379 + position * 10_000;
     const clientPort = basePort === 0 ? etcdPort : basePort + position * 10;
     const name = `n${position + 1}`;
-    const files = { dataDir: join(directory, name), logFile: join(directory, `${name}.log`) };
-    return { name, clientPort, peerPort: clientPort + 1, ...files };
+    const peerPort = clientPort + 1;
+    const peerURLs = [`http://127.0.0.1:${peerPort}`];
+    const dataDir = join(directory, name);
+    return { name, clientPort, peerPort, peerURLs, dataDir, logFile: `${dataDir}.log` };
   });
 }
 
-const initialMembers = (layouts: readonly Layout[]): InitialMember[] =>
-  layouts.map(({ name, peerPort }) => ({ name, peerURLs: [`http://127.0.0.1:${peerPort}`] }));
-
 /** The arguments of `raftkv` to start the member. */
 export function serverArguments(
-  { name, dataDir, clientPort, peerPort }: Layout,
+  { name, dataDir, clientPort, peerURLs }: Layout,
   all: readonly Layout[],
 ): string[] {
   return [
@@ -57,8 +57,8 @@ export function serverArguments(
     `--name=${name}`,
     `--data-dir=${dataDir}`,
     `--listen-client-urls=http://127.0.0.1:${clientPort}`,
-    `--listen-peer-urls=http://127.0.0.1:${peerPort}`,
-    `--initial-cluster=${initialClusterText(initialMembers(all))}`,
+    `--listen-peer-urls=${peerURLs.join()}`,
+    `--initial-cluster=${initialClusterText(all)}`,
     `--initial-cluster-token=${CLUSTER_TOKEN}`,
     `--peer-secret-file=${join(dataDir, '..', 'peer-secret')}`,
   ];
@@ -75,13 +75,23 @@ async function prepare(
       await requireFreePort('127.0.0.1', port).catch(() => {
         const other = 'raftkv dev --base-port 23790 --data-dir .raftkv-dev2';
         throw commandError(
-          `port ${port} is in use, perhaps by another raftkv dev; for a second cluster: ${other}`,
+          `port ${port} is in use, perhaps by another raftkv dev; to run another cluster: ${other}`,
         );
       });
     }
   }
   const { inspectBackup, restoreBackup } = await import('../../backup/restore/manual.js');
-  if (backup !== '') await inspectBackup(backup); // before any data is deleted
+  // The backup is verified before any data is deleted.
+  if (backup !== '') {
+    await inspectBackup(backup).catch(async (thrown: unknown) => {
+      // If the file cannot be read, `thrown` says why.
+      const start = await readText(fs.createReadStream(backup, { end: 63 })).catch(() => '');
+      if (!start.startsWith('age-encryption.org/')) throw thrown;
+      throw commandError(
+        `${backup} is encrypted; decrypt it first: age --decrypt -i KEY_FILE -o plain.db ${backup}`,
+      );
+    });
+  }
   if (fresh) {
     const { requireUnused } = await import('../../storage/data-directory.js');
     for (const { dataDir } of layouts) if (fs.existsSync(dataDir)) await requireUnused(dataDir);
@@ -90,78 +100,50 @@ async function prepare(
     }
   }
   fs.mkdirSync(directory, { recursive: true });
-  if (!fs.existsSync(join(directory, 'peer-secret'))) {
-    createPeerSecret(join(directory, 'peer-secret'));
-  }
+  const secretFile = join(directory, 'peer-secret');
+  if (!fs.existsSync(secretFile)) createPeerSecret(secretFile);
   if (backup === '') return;
   const existing = layouts.find(({ dataDir }) => fs.existsSync(dataDir));
   if (existing) {
     throw commandError(`${existing.dataDir} already contains data; to replace it, add --fresh`);
   }
-  const restore = { backup, members: initialMembers(layouts), clusterToken: CLUSTER_TOKEN };
+  const restore = { backup, members: layouts, clusterToken: CLUSTER_TOKEN };
   for (const { name, dataDir } of layouts) await restoreBackup({ ...restore, dataDir, name });
 }
 
-/** A server process. Its output goes to its log file. */
-class Child {
-  readonly process: ChildProcess;
-  readonly #logStart: number;
-  hasEnded = false;
-  /** Resolves to how the process ended, such as `exit code 1` or `SIGKILL`. */
-  readonly ended: Promise<string>;
+/** Starts a server process. Its output goes to its log file. */
+function startChild(layout: Layout, command: readonly string[]) {
+  const log = fs.openSync(layout.logFile, 'a');
+  const logStart = fs.fstatSync(log).size;
+  // With a process group of its own, the server does not receive Ctrl-C.
+  const server = spawn(process.execPath, command, { stdio: ['ignore', log, log], detached: true });
+  fs.closeSync(log);
+  return { ...layout, server, logStart, ended: once(server, 'close') };
+}
 
-  constructor(
-    readonly layout: Layout,
-    command: readonly string[],
-  ) {
-    const log = fs.openSync(layout.logFile, 'a');
-    this.#logStart = fs.fstatSync(log).size;
-    // With a process group of its own, the server does not receive Ctrl-C.
-    this.process = spawn(process.execPath, command, {
-      stdio: ['ignore', log, log],
-      detached: true,
-    });
-    fs.closeSync(log);
-    this.ended = new Promise((done) => {
-      this.process.once('close', (code, signal) => {
-        this.hasEnded = true;
-        done(signal ?? `exit code ${code}`);
-      });
-    });
-  }
+type Child = ReturnType<typeof startChild>;
 
-  /**
-   * Returns the member's leadership state and term, or null if it does not respond. It reads
-   * /metrics, which unlike a gRPC call needs no login.
-   */
-  async state() {
-    try {
-      const url = new URL(`http://127.0.0.1:${this.layout.clientPort}/metrics`);
-      const page = await readText(await sendRequest(url, { signal: AbortSignal.timeout(1_000) }));
-      const metric = (name: string): number =>
-        Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
-      return {
-        hasLeader: metric('etcd_server_has_leader') === 1,
-        isLeader: metric('etcd_server_is_leader') === 1,
-        term: metric('raftkv_raft_term'),
-      };
-    } catch {
-      return null; // it does not listen yet
-    }
-  }
+/** Returns how the process has ended, such as `exit code 1` or `SIGKILL`. Null while it runs. */
+function describeExit({ server: { signalCode, exitCode } }: Child): string | null {
+  return exitCode === null ? signalCode : `exit code ${exitCode}`;
+}
 
-  /** The reason why the server did not start, or the last line of its log. */
-  reason(): string {
-    const log = fs
-      .readFileSync(this.layout.logFile)
-      .subarray(this.#logStart)
-      .toString()
-      .trim()
-      .split('\n');
-    return (
-      log.find((line) => line.startsWith('raftkv: '))?.slice('raftkv: '.length) ?? log.at(-1) ?? ''
-    );
-  }
+/** Returns the reason why the server did not start, or the last line of its log. */
+function readStartError({ logFile, logStart }: Child): string | undefined {
+  const log = fs.readFileSync(logFile).subarray(logStart).toString().trim();
+  return /^raftkv: (.*)/m.exec(log)?.[1] ?? log.split('\n').at(-1);
+}
+
+/**
+ * Returns a function that looks up the member's metrics, which are NaN if it does not respond.
+ * Unlike a gRPC call, /metrics needs no login.
+ */
+async function readMetrics({ clientPort }: Layout): Promise<(name: string) => number> {
+  const url = new URL(`http://127.0.0.1:${clientPort}/metrics`);
+  const page = await sendRequest(url, { signal: AbortSignal.timeout(1_000) })
+    .then(readText)
+    .catch(() => '');
+  return (name) => Number(new RegExp(`^${name} (\\S+)$`, 'm').exec(page)?.[1]);
 }
 
 /**
@@ -170,20 +152,20 @@ class Child {
  * @throws Failure when a member has exited
  */
 async function untilReady(children: readonly Child[], interrupted: AbortSignal): Promise<void> {
-  const deadline = performance.now() + READY_TIMEOUT_MS;
+  const timeout = AbortSignal.timeout(READY_TIMEOUT_MS);
   while (!interrupted.aborted) {
-    const exited = children.find(({ hasEnded }) => hasEnded);
+    const exited = children.find(describeExit);
     if (exited) {
       throw commandError(
-        `${exited.layout.name} did not start: ${exited.reason()}; --fresh deletes the old data`,
+        `${exited.name} did not start: ${readStartError(exited)}; --fresh deletes the old data`,
       );
     }
-    const states = await Promise.all(children.map((child) => child.state()));
-    if (states.every((state) => state?.hasLeader === true)) return;
-    if (performance.now() > deadline) {
+    const metrics = await Promise.all(children.map(readMetrics));
+    if (metrics.every((metric) => metric('etcd_server_has_leader') === 1)) return;
+    if (timeout.aborted) {
       throw commandError(
-        'no leader after a minute. Data of a cluster with other ports or members needs --fresh; ' +
-          'see also the logs',
+        'there is no leader after one minute; see the logs. ' +
+          'If the data is from a cluster with other ports or members, add --fresh to delete it',
       );
     }
     await sleep(POLL_MS);
@@ -198,10 +180,10 @@ async function watchLeader(
 ): Promise<void> {
   for (let shown = ''; !interrupted.aborted;) {
     for (const child of children) {
-      const state = await child.state();
-      const line = `${child.layout.name} is the leader in term ${state?.term}\n`;
-      if (state?.isLeader !== true || line === shown) continue;
-      await writeOut([shown === '' ? welcome(child) : '', line]);
+      const metric = await readMetrics(child);
+      const line = `${child.name} is the leader in term ${metric('raftkv_raft_term')}`;
+      if (metric('etcd_server_is_leader') !== 1 || line === shown) continue;
+      await writeLine(shown === '' ? `${welcome(child)}\n\n${line}` : line);
       shown = line;
     }
     await sleep(1_000, null, { signal: interrupted }).catch(() => null);
@@ -211,18 +193,17 @@ async function watchLeader(
 export const dev = defineCommand({
   usage: 'dev',
   description:
-    'Runs a cluster on this machine for development. Each member is a process of its own. ' +
-    'Ctrl-C stops all members. ' +
-    'After a kill -9 of this command the members continue to run: ' +
-    'stop them by the process ids that it has printed.',
+    'Runs a cluster on this machine for development. Each member is a separate process. ' +
+    'Ctrl-C stops all members. After a kill -9 of this command the members continue to run; ' +
+    'stop them by the process IDs that it has printed.',
   flags: {
     members: integer('number of members', 3),
     'data-dir': value('directory for data and logs', '.raftkv-dev'),
     fresh: toggle('delete the data of earlier runs first'),
-    restore: value('start with the data of this file of raftkv snapshot save'),
+    restore: value('start with the data in this unencrypted backup file'),
     'base-port': integer(
-      'client port of n1; its peer port is one higher, the ports of n2 are 10 higher. 0: 2379, ' +
-        '22379, 32379',
+      'client port of n1; each further member adds 10, and peer ports are one higher; ' +
+        '0: use 2379, 22379 and 32379',
       0,
     ),
   },
@@ -234,40 +215,35 @@ export const dev = defineCommand({
   async run({ flags }) {
     const directory = resolve(flags['data-dir']);
     const layouts = planLayouts(flags.members, directory, flags['base-port']);
-    if (layouts.length === 0) {
-      throw badArguments('--members: expected 1 or more');
-    }
+    if (layouts.length === 0) throw badArguments('--members: expected 1 or more');
     await prepare(directory, layouts, flags);
     const interrupted = interruption();
     const script = process.argv[1] ?? '';
     const raftkv = script.includes('node_modules')
       ? 'npx raftkv'
-      : SHELL.run + relative(process.cwd(), fs.realpathSync(script));
+      : SHELL.run + relative('', fs.realpathSync(script));
     const children: Child[] = [];
-    let isStopping = false;
     try {
       for (const layout of layouts) {
-        children.push(new Child(layout, [script, ...serverArguments(layout, layouts)]));
+        children.push(startChild(layout, [script, ...serverArguments(layout, layouts)]));
       }
       await untilReady(children, interrupted);
-      for (const { layout, ended } of children) {
-        void ended.then((ending) => {
-          const restart = `${raftkv} ${serverArguments(layout, layouts).join(' ')}`;
-          if (!isStopping) {
-            note(`${layout.name} has ended (${ending}); restart it with: ${restart}`);
-          }
+      for (const child of children) {
+        child.server.once('close', () => {
+          if (child.server.killed) return; // by this command, below
+          const restart = `${raftkv} ${serverArguments(child, layouts).join(' ')}`;
+          note(`${child.name} has ended (${describeExit(child)}); restart it with: ${restart}`);
         });
       }
       await watchLeader(children, interrupted, (leader) =>
         welcome(children, leader, relative('', directory), raftkv),
       );
     } finally {
-      isStopping = true;
       // Always stop the members, even if the terminal was closed and stdout fails.
-      for (const child of children) child.process.kill('SIGTERM');
+      for (const { server } of children) server.kill('SIGTERM');
       await Promise.all(children.map(({ ended }) => ended));
     }
-    await writeOut([`stopped; data is kept in ${relative('', directory)}\n`]);
+    await writeLine(`stopped; data is kept in ${relative('', directory)}`);
   },
 });
 
@@ -278,13 +254,13 @@ function welcome(
   directory: string,
   raftkv: string,
 ): string {
-  const endpoints = children.map(({ layout }) => `127.0.0.1:${layout.clientPort}`);
+  const endpoints = children.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
   return [
-    `${children.length} members in ${directory} (Ctrl-C stops them and keeps the data; ` +
+    `${counted(children.length, 'member')} in ${directory} (Ctrl-C stops them and keeps the data; ` +
       '--fresh deletes it)',
     ...children.map(
-      ({ layout, process }, at) =>
-        `  ${layout.name}  http://${endpoints[at]}  pid ${process.pid}  log ${layout.logFile}`,
+      ({ name, server, logFile }, at) =>
+        `  ${name}  http://${endpoints[at]}  pid ${server.pid}  log ${logFile}`,
     ),
     '',
     `Open http://${endpoints[0]}/console in a browser, or try in another terminal:`,
@@ -292,8 +268,6 @@ function welcome(
     `  ${raftkv} put greeting "hello, raft"`,
     `  ${raftkv} get greeting`,
     `  ${raftkv} status`,
-    `  ${SHELL.kill} ${leader.process.pid}   # kills the leader; the other members elect a new one`,
-    '',
-    '',
+    `  ${SHELL.kill} ${leader.server.pid}   # kills the leader; the other members elect a new one`,
   ].join('\n');
 }

@@ -1,6 +1,6 @@
 import { versionText } from '../../lib/version.js';
 import { type Command, defineCommand } from '../command.js';
-import { writeOut } from '../stdio.js';
+import { writeLine } from '../output.js';
 import { accessCommands } from './auth.js';
 import { certsCommands } from './certs.js';
 import { clusterCommands } from './cluster.js';
@@ -35,9 +35,7 @@ const version = defineCommand({
   usage: 'version',
   description: 'Prints the raftkv version, the etcd API version, and the commit',
   examples: ['raftkv version', 'raftkv --version'],
-  async run() {
-    await writeOut([versionText()]);
-  },
+  run: () => writeLine(versionText().trimEnd()),
 });
 
 /** The commands grouped by task, in the order in which the help lists them. */

@@ -1,27 +1,37 @@
 import { buffer } from 'node:stream/consumers';
 import { setTimeout as sleep } from 'node:timers/promises';
-import type { ClusterClient } from '../../client/cluster-client.js';
 import { keyOf } from '../../client/messages.js';
 import { FIRST_PAGE_KEYS, nextPageKeys } from '../../client/ranges.js';
+import { wholeNumber } from '../../config/option.js';
 import {
   type DeleteRangeRequest,
+  type DeleteRangeResponse,
   KVService,
   LeaseService,
   type PutRequest,
+  type PutResponse,
   type RangeRequest,
   RangeRequest_SortOrder as SortOrder,
   RangeRequest_SortTarget as SortTarget,
-  type RangeResponse,
 } from '../../rpc/generated/etcdserverpb.js';
 import type { KeyValue } from '../../rpc/generated/mvccpb.js';
 import type { Input } from '../../rpc/message.js';
 import { type Command, defineCommand, type Globals, type Invocation } from '../command.js';
 import { request, withClient, writeResponse } from '../connect.js';
 import { badArguments, ExitCode, Failure } from '../failure.js';
-import { type Flag, type Flags, integer, parsed, toggle } from '../flags.js';
-import { hexEscaped, type Output } from '../print.js';
-import { note, writeOut } from '../stdio.js';
-import { consistencyOf, leaseOf, parseWholeNumber, rangeFields, ttlSecondsOf } from '../values.js';
+import {
+  consistency,
+  type Flag,
+  type Flags,
+  integer,
+  parsed,
+  parseLeaseId,
+  parseTtlSeconds,
+  rangeFields,
+  rangeFlags,
+  toggle,
+} from '../flags.js';
+import { hexEscaped, note, type Output } from '../output.js';
 
 /** The arguments and flags of a command, or of a request in `txn`. */
 type Operation<Declared extends Flags> = Pick<Invocation<Declared>, 'args' | 'flags'>;
@@ -46,11 +56,6 @@ function sortFlag<Value>(
   return parsed(read, describe);
 }
 
-const rangeFlags = {
-  prefix: toggle('match all keys with the prefix <key>'),
-  'from-key': toggle('match all keys greater than or equal to <key>'),
-};
-
 export const getFlags = {
   ...rangeFlags,
   limit: integer('maximum number of results; 0: no limit', 0),
@@ -63,7 +68,7 @@ export const getFlags = {
   'keys-only': toggle('get only the keys'),
   'count-only': toggle('get only the number of keys, with -w json or -w fields'),
   'print-value-only': toggle('print only the values, with -w simple'),
-  consistency: parsed(consistencyOf, 'l: linearizable, s: serializable', 'l'),
+  consistency,
   'min-create-rev': integer('minimum create revision', 0),
   'max-create-rev': integer('maximum create revision', 0),
   'min-mod-rev': integer('minimum modification revision', 0),
@@ -71,15 +76,14 @@ export const getFlags = {
 };
 
 /** @throws Failure */
-export function getRequest({ args, flags }: Operation<typeof getFlags>): Input<RangeRequest> {
+export function getRequest({ args, flags }: Operation<typeof getFlags>) {
   const sortTarget = flags['sort-by'] ?? SortTarget.KEY;
-  const sortOrder =
-    flags.order ?? (sortTarget === SortTarget.KEY ? SortOrder.NONE : SortOrder.ASCEND);
+  const sortOrder = flags.order ?? SortOrder.ASCEND;
   return {
     ...rangeFields(flags, args),
     limit: flags.limit,
     revision: flags.rev,
-    serializable: flags.consistency === 'serializable',
+    serializable: !flags.consistency.isLinearizable,
     // The server returns keys in ascending order unless asked otherwise.
     sortOrder:
       sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
@@ -90,34 +94,7 @@ export function getRequest({ args, flags }: Operation<typeof getFlags>): Input<R
     maxCreateRevision: flags['max-create-rev'],
     minModRevision: flags['min-mod-rev'],
     maxModRevision: flags['max-mod-rev'],
-  };
-}
-
-type Read = (range: Input<RangeRequest>) => Promise<RangeResponse>;
-type Print = (kvs: readonly KeyValue[]) => Output;
-
-/**
- * Prints a range of any size while it is read in parts, all at the same revision. Returns the
- * number of keys.
- */
-async function printRange(read: Read, range: Input<RangeRequest>, print: Print): Promise<number> {
-  let pageKeys = FIRST_PAGE_KEYS;
-  let { key = '', revision = 0 } = range;
-  for (let count = 0; ;) {
-    const { header, kvs, more } = await read({
-      ...range,
-      key,
-      revision,
-      limit: range.limit || pageKeys,
-    });
-    const isOpen = await writeOut(print(kvs));
-    const last = kvs.at(-1);
-    count += kvs.length;
-    if (!isOpen || !more || last === undefined || range.limit) return count;
-    pageKeys = nextPageKeys(pageKeys, kvs);
-    revision ||= header?.revision ?? 0;
-    key = `${keyOf(last.key)}\0`;
-  }
+  } satisfies Input<RangeRequest>;
 }
 
 const get = defineCommand({
@@ -125,7 +102,7 @@ const get = defineCommand({
   description: 'Gets the key or a range of keys',
   flags: {
     ...getFlags,
-    stream: toggle('accepted as in etcdctl: large ranges are always read in parts'),
+    stream: toggle('has no effect, because large ranges are always read in parts'),
     'must-exist': toggle('exit with code 1 when no key matches'),
   },
   examples: [
@@ -135,61 +112,74 @@ const get = defineCommand({
     'raftkv get -w json --rev 7 greeting  # the value at revision 7',
   ],
   async run(call) {
-    const { format } = call.globals;
+    const { flags, globals } = call;
     const range = getRequest(call);
-    const isValueOnly = call.flags['print-value-only'];
-    const print: Print = (kvs) => keyLines(kvs, call.globals, isValueOnly);
-    if (format === 'simple' ? range.countOnly : isValueOnly) {
+    const isValueOnly = flags['print-value-only'];
+    if (globals.format === 'simple' ? range.countOnly : isValueOnly) {
       throw badArguments(
-        '--count-only needs -w json or fields, --print-value-only needs -w simple',
+        '--count-only needs -w json or -w fields, and --print-value-only needs -w simple',
       );
     }
-    const count = await withClient(call.globals, async (client) => {
-      const read: Read = (part) =>
-        client.call(KVService.Range, part, { requireLeader: range.serializable !== true });
-      if (format === 'simple' && range.sortOrder === SortOrder.NONE) {
-        return printRange(read, range, print);
+    // A range of any size is printed while it is read in parts, all at the same revision.
+    const isPaged =
+      globals.format === 'simple' && range.sortOrder === SortOrder.NONE && !range.limit;
+    let part = isPaged ? { ...range, limit: FIRST_PAGE_KEYS } : range;
+    let hasKeys = false;
+    await withClient(globals, async (client) => {
+      for (;;) {
+        const response = await client.call(KVService.Range, part, {
+          requireLeader: !range.serializable,
+        });
+        const { header, kvs, count, more } = response;
+        hasKeys ||= range.countOnly ? count > 0 : kvs.length > 0;
+        const lines = keyLines(kvs, globals, isValueOnly);
+        const isOpen = await writeResponse(globals, KVService.Range, response, lines);
+        const last = kvs.at(-1);
+        if (!isPaged || !isOpen || !more || last === undefined) return;
+        part = {
+          ...part,
+          key: `${keyOf(last.key)}\0`,
+          revision: part.revision || header.revision,
+          limit: nextPageKeys(part.limit, kvs),
+        };
       }
-      const response = await read(range);
-      await writeResponse(call.globals, KVService.Range, response, print(response.kvs));
-      return response.count;
     });
-    return call.flags['must-exist'] && count === 0 ? ExitCode.error : ExitCode.ok;
+    return flags['must-exist'] && !hasKeys ? ExitCode.error : ExitCode.ok;
   },
 });
 
 export const putFlags = {
-  lease: parsed(leaseOf, 'id of the lease to attach to the key, in hexadecimal', '0'),
+  lease: parsed(parseLeaseId, 'ID of the lease to attach to the key, in hexadecimal', '0'),
   'prev-kv': toggle('return the previous key-value pair'),
   'ignore-value': toggle('update the key with its current value'),
   'ignore-lease': toggle('update the key with its current lease'),
 };
 
-/** @param read reads the value when it is not an argument. @throws Failure */
-export async function putFields(
-  call: Operation<typeof putFlags>,
-  read: () => Promise<Buffer>,
+/** @param stdin has the value if it is not an argument. @throws Failure */
+export async function putRequest(
+  { args: [key = '', text], flags }: Operation<typeof putFlags>,
+  stdin?: NodeJS.ReadableStream,
 ): Promise<Input<PutRequest>> {
-  const [key = '', text] = call.args;
-  const ignoreValue = call.flags['ignore-value'];
-  const given = text === undefined && !ignoreValue ? await read() : Buffer.from(text ?? '');
-  if (ignoreValue ? text !== undefined : text === undefined && given.length === 0) {
-    throw badArguments('put needs a value as argument or from stdin, or --ignore-value');
+  const ignoreValue = flags['ignore-value'];
+  const readsValue = stdin && text === undefined && !ignoreValue;
+  const value = readsValue ? await buffer(stdin) : Buffer.from(text ?? '');
+  const hasValue = text !== undefined || value.length > 0;
+  if (ignoreValue ? hasValue : !hasValue) {
+    throw badArguments('put needs a value as an argument or on stdin, or else --ignore-value');
   }
   return {
     key: keyOf(key),
-    value: given,
-    lease: call.flags.lease,
-    prevKv: call.flags['prev-kv'],
+    value,
+    lease: flags.lease,
+    prevKv: flags['prev-kv'],
     ignoreValue,
-    ignoreLease: call.flags['ignore-lease'],
+    ignoreLease: flags['ignore-lease'],
   };
 }
 
-export const printPut = (prevKv: KeyValue | undefined, globals: Globals): Output => [
-  'OK\n',
-  ...keyLines(prevKv === undefined ? [] : [prevKv], globals),
-];
+export function formatPut({ prevKv }: PutResponse, globals: Globals): Output {
+  return ['OK\n', ...keyLines(prevKv ? [prevKv] : [], globals)];
+}
 
 const put = request({
   usage: 'put <key> [value]',
@@ -199,7 +189,7 @@ const put = request({
   flags: {
     ...putFlags,
     ttl: parsed(
-      (text, name) => (text === '' ? null : ttlSecondsOf(text, name)),
+      (text, name) => (text === '' ? null : parseTtlSeconds(text, name)),
       'delete the key after this time, such as 30s; a number means seconds',
     ),
   },
@@ -211,22 +201,22 @@ const put = request({
   ],
   method: KVService.Put,
   async request(call, client) {
-    const message = await putFields(call, () => buffer(process.stdin));
+    const message = await putRequest(call, process.stdin);
     if (call.flags.ttl === null) return message;
-    if (message.lease !== 0n || message.ignoreLease === true) {
-      throw badArguments('--ttl, --lease and --ignore-lease exclude each other');
+    if (message.lease !== 0n || message.ignoreLease) {
+      throw badArguments('--ttl cannot be combined with --lease or --ignore-lease');
     }
     // If the put fails, the lease has no keys and expires.
     const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: call.flags.ttl });
     return { ...message, lease };
   },
-  simple: ({ prevKv }, { globals }) => printPut(prevKv, globals),
+  simple: (response, { globals }) => formatPut(response, globals),
 });
 
 export const delFlags = {
   ...rangeFlags,
   'prev-kv': toggle('return the deleted key-value pairs'),
-  range: toggle('delete [key, range_end) at once, without a delay of two seconds'),
+  range: toggle('delete [key, range_end) immediately, without the two-second delay'),
 };
 
 /** @throws Failure */
@@ -234,11 +224,9 @@ export function delRequest(call: Operation<typeof delFlags>): Input<DeleteRangeR
   return { ...rangeFields(call.flags, call.args), prevKv: call.flags['prev-kv'] };
 }
 
-export const printDel = (
-  deleted: number,
-  prevKvs: readonly KeyValue[],
-  globals: Globals,
-): Output => [`${deleted}\n`, ...keyLines(prevKvs, globals)];
+export function formatDel({ deleted, prevKvs }: DeleteRangeResponse, globals: Globals): Output {
+  return [`${deleted}\n`, ...keyLines(prevKvs, globals)];
+}
 
 const del = request({
   usage: 'del <key> [range_end]',
@@ -265,12 +253,12 @@ const del = request({
     }
     return message;
   },
-  simple: ({ deleted, prevKvs }, { globals }) => printDel(deleted, prevKvs, globals),
+  simple: (response, { globals }) => formatDel(response, globals),
 });
 
 /** @param name etcdctl calls it `compaction`, and accepts `compact` as an abbreviation */
 function compaction(name: string, description: string): Command {
-  return defineCommand({
+  return request({
     usage: `${name} <revision>`,
     description,
     flags: { physical: toggle('wait until the compaction has removed all old revisions') },
@@ -278,19 +266,14 @@ function compaction(name: string, description: string): Command {
       `raftkv ${name} now  # removes all history`,
       `raftkv ${name} --physical 1200  # waits for the compaction`,
     ],
-    run: ({ args: [text], flags: { physical }, globals }) =>
-      withClient(globals, async (client) => {
-        const revision = text === 'now' ? await currentRevision(client) : parseWholeNumber(text);
-        const response = await client.call(KVService.Compact, { revision, physical });
-        const line = `compacted revision ${revision}\n`;
-        await writeResponse(globals, KVService.Compact, response, [line]);
-      }),
+    method: KVService.Compact,
+    async request({ args: [text = ''], flags: { physical } }, client) {
+      if (text !== 'now') return { revision: wholeNumber().parse(text, 'revision'), physical };
+      const { header } = await client.call(KVService.Range, { key: '\0', countOnly: true });
+      return { revision: header.revision, physical };
+    },
+    simple: (_, { sent }) => `compacted revision ${sent.revision}`,
   });
-}
-
-async function currentRevision(client: ClusterClient): Promise<number> {
-  const { header } = await client.call(KVService.Range, { key: '\0', countOnly: true });
-  return header.revision;
 }
 
 export const keyCommands: readonly Command[] = [
@@ -300,7 +283,7 @@ export const keyCommands: readonly Command[] = [
   compaction(
     'compact',
     'Compacts the history before a revision, or before the current one with `now`. ' +
-      'Current keys stay.',
+      'The current values are kept.',
   ),
   compaction('compaction', 'The same as compact'),
 ];

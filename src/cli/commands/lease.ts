@@ -1,30 +1,22 @@
-import type { ClusterClient } from '../../client/cluster-client.js';
 import { ClientError, hasReason } from '../../client/errors.js';
 import { SystemClock } from '../../lib/clock.js';
 import { groupBy } from '../../lib/group-by.js';
 import { formatPaddedId } from '../../lib/ids.js';
-import { type LeaseKeepAliveResponse, LeaseService } from '../../rpc/generated/etcdserverpb.js';
+import { counted } from '../../member/status/checks.js';
+import { LeaseService, ResponseHeader } from '../../rpc/generated/etcdserverpb.js';
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { EtcdError } from '../../rpc/status.js';
 import { type Command, defineCommand } from '../command.js';
 import { request, withClient, writeResponse } from '../connect.js';
 import { badArguments, ExitCode, Failure } from '../failure.js';
-import { toggle } from '../flags.js';
-import { alignedText, type Output } from '../print.js';
-import { note, writeOut } from '../stdio.js';
-import { durationOf, leaseOf } from '../values.js';
+import { parseDuration, parseLeaseId, toggle } from '../flags.js';
+import { alignedLines, note, plainMessage, writeLine } from '../output.js';
 
 /** With -w json, etcdctl prints the fields of the header beside those of a lease. */
-const flat = ({ header, ...rest }: Record<string, unknown>): object => {
-  const { clusterId, memberId, revision, raftTerm } = header as Record<string, unknown>;
-  return {
-    cluster_id: clusterId,
-    member_id: memberId,
-    revision: revision || undefined,
-    raft_term: raftTerm,
-    ...rest,
-  };
-};
+const flat = (header: ResponseHeader, fields: object) => ({
+  ...plainMessage(ResponseHeader, header),
+  ...fields,
+});
 
 const grant = request({
   usage: 'lease grant <ttl>',
@@ -32,13 +24,15 @@ const grant = request({
     'Creates a lease with a time to live in seconds, or a duration such as 5m. ' +
     'Its keys are deleted when the lease expires.',
   examples: [
-    'raftkv lease grant 60  # prints its id',
+    'raftkv lease grant 60  # prints its ID',
     'raftkv put --lease 694d5765fc71500b job running  # attaches a key to it',
   ],
   method: LeaseService.LeaseGrant,
-  request: ({ args }) => ({ TTL: Math.ceil(durationOf('ttl', args[0] ?? '', -Infinity) / 1000) }),
+  request: ({ args }) => ({
+    TTL: Math.ceil(parseDuration(args[0] ?? '', 'ttl', -Infinity) / 1000),
+  }),
   simple: ({ ID, TTL }) => `lease ${formatPaddedId(ID)} granted with TTL(${TTL}s)`,
-  json: ({ header, ID, TTL }) => flat({ header, ID, TTL, Error: '' }),
+  json: ({ header, ID, TTL }) => flat(header, { ID, TTL, Error: '' }),
 });
 
 const revoke = request({
@@ -46,8 +40,8 @@ const revoke = request({
   description: 'Revokes a lease and deletes its keys',
   examples: ['raftkv lease revoke 694d5765fc71500b'],
   method: LeaseService.LeaseRevoke,
-  request: ({ args }) => ({ ID: leaseOf(args[0]) }),
-  simple: (_, { args }) => `lease ${formatPaddedId(leaseOf(args[0]))} revoked`,
+  request: ({ args }) => ({ ID: parseLeaseId(args[0]) }),
+  simple: (_, { sent }) => `lease ${formatPaddedId(sent.ID)} revoked`,
 });
 
 const timeToLive = request({
@@ -56,7 +50,7 @@ const timeToLive = request({
   flags: { keys: toggle('also list the keys of the lease') },
   examples: ['raftkv lease timetolive --keys 694d5765fc71500b  # with its keys'],
   method: LeaseService.LeaseTimeToLive,
-  request: (call) => ({ ID: leaseOf(call.args[0]), keys: call.flags.keys }),
+  request: (call) => ({ ID: parseLeaseId(call.args[0]), keys: call.flags.keys }),
   simple: ({ ID, TTL, grantedTTL, keys }, call) => {
     if (TTL < 0) return `lease ${formatPaddedId(ID)} already expired`;
     const list = keys.flatMap((key, position) => (position === 0 ? [key] : [' ', key]));
@@ -65,11 +59,10 @@ const timeToLive = request({
       `lease ${formatPaddedId(ID)} granted with TTL(${grantedTTL}s), remaining(${TTL}s)`,
       ...shown,
       '\n',
-    ] as Output;
+    ];
   },
   json: ({ header, ID, TTL, grantedTTL, keys }) =>
-    flat({
-      header,
+    flat(header, {
       id: ID,
       ttl: TTL,
       'granted-ttl': grantedTTL,
@@ -86,7 +79,7 @@ const list = request({
     `found ${leases.length} leases\n`,
     ...leases.map(({ ID }) => `${formatPaddedId(ID)}\n`),
   ],
-  json: ({ header, leases }) => flat({ header, leases: leases.map(({ ID }) => ({ id: ID })) }),
+  json: ({ header, leases }) => flat(header, { leases: leases.map(({ ID }) => ({ id: ID })) }),
 });
 
 const owners = request({
@@ -98,7 +91,7 @@ const owners = request({
     const rows = [...groupBy(leases, ({ owner }) => owner)]
       .sort(([, a], [, b]) => b.length - a.length)
       .map(([owner, { length }]) => [String(length), owner || '(no user)']);
-    return [alignedText([['LEASES', 'USER'], ...rows])];
+    return alignedLines([['LEASES', 'USER'], ...rows]);
   },
 });
 
@@ -110,7 +103,7 @@ const revokeAll = defineCommand({
   examples: ['raftkv lease revoke-all alice'],
   run: ({ args: [user], globals }) =>
     withClient(globals, async (client) => {
-      if (user === '') throw badArguments('the name of the user is empty');
+      if (user === '') throw badArguments('the user name is empty');
       const { leases } = await client.call(ClusterStatusService.LeaseOwners, {});
       const owned = leases.filter(({ owner }) => owner === user);
       const remaining = owned.values();
@@ -118,7 +111,7 @@ const revokeAll = defineCommand({
         for (const { id } of remaining) await client.leaseRevoke(id).catch(ignoreExpired);
       };
       await Promise.all(Array.from({ length: CONCURRENT_REVOCATIONS }, revokeRemaining));
-      await writeOut([`revoked ${owned.length} leases\n`]);
+      await writeLine(`revoked ${counted(owned.length, 'lease')}`);
     }),
 });
 
@@ -128,31 +121,6 @@ function ignoreExpired(thrown: unknown): void {
 
 const RETRY_MS = 500;
 
-/** Renews the lease until it has expired, or until stdout is closed. */
-async function renew(
-  client: ClusterClient,
-  id: bigint,
-  tell: (response: LeaseKeepAliveResponse) => Promise<boolean>,
-): Promise<void> {
-  const clock = new SystemClock();
-  for (let expiresAt = Infinity; ;) {
-    const begun = clock.now();
-    try {
-      const response = await client.call(LeaseService.LeaseKeepAlive, { ID: id });
-      if (response.TTL <= 0) break;
-      expiresAt = begun + response.TTL * 1000;
-      if (!(await tell(response))) return;
-      await clock.sleep(Math.max(0, begun + (response.TTL * 1000) / 3 - clock.now()));
-    } catch (thrown) {
-      if (!(thrown instanceof ClientError) || expiresAt === Infinity) throw thrown;
-      if (clock.now() >= expiresAt) break;
-      note(`lease ${formatPaddedId(id)} could not be renewed: ${thrown.message}; trying again`);
-      await clock.sleep(RETRY_MS);
-    }
-  }
-  await writeOut([`lease ${formatPaddedId(id)} expired or revoked.\n`]);
-}
-
 const keepAlive = defineCommand({
   usage: 'lease keep-alive <leaseID>',
   description: 'Keeps a lease alive until it expires or is revoked',
@@ -161,24 +129,33 @@ const keepAlive = defineCommand({
     'raftkv lease keep-alive 694d5765fc71500b',
     'raftkv lease keep-alive --once 694d5765fc71500b',
   ],
-  run: (call) =>
-    withClient(call.globals, async (client) => {
-      const id = leaseOf(call.args[0]);
-      const tell = (response: LeaseKeepAliveResponse): Promise<boolean> => {
-        const { header, ID, TTL } = response;
-        const line = `lease ${formatPaddedId(ID)} keepalived with TTL(${TTL})\n`;
-        return writeResponse(
-          call.globals,
-          LeaseService.LeaseKeepAlive,
-          response,
-          [line],
-          flat({ header, ID, TTL }),
-        );
-      };
-      if (!call.flags.once) return renew(client, id, tell);
-      const response = await client.call(LeaseService.LeaseKeepAlive, { ID: id });
-      if (response.TTL <= 0) throw new Failure(ExitCode.badConnection, EtcdError.leaseNotFound);
-      await tell(response);
+  run: ({ args, flags, globals }) =>
+    withClient(globals, async (client) => {
+      const { LeaseKeepAlive } = LeaseService;
+      const ID = parseLeaseId(args[0]);
+      const lease = `lease ${formatPaddedId(ID)}`;
+      const clock = new SystemClock();
+      for (let expiresAt = Infinity; ;) {
+        const begun = clock.now();
+        try {
+          const response = await client.call(LeaseKeepAlive, { ID });
+          const { header, TTL } = response;
+          if (TTL <= 0) break;
+          expiresAt = begun + TTL * 1000;
+          const line = `${lease} keepalived with TTL(${TTL})`;
+          const json = flat(header, { ID, TTL });
+          const isOpen = await writeResponse(globals, LeaseKeepAlive, response, line, json);
+          if (!isOpen || flags.once) return;
+          await clock.sleep(Math.max(0, begun + (TTL * 1000) / 3 - clock.now()));
+        } catch (thrown) {
+          if (!(thrown instanceof ClientError) || expiresAt === Infinity) throw thrown;
+          if (clock.now() >= expiresAt) break;
+          note(`${lease} could not be renewed: ${thrown.message}; trying again`);
+          await clock.sleep(RETRY_MS);
+        }
+      }
+      if (flags.once) throw new Failure(ExitCode.badConnection, EtcdError.leaseNotFound);
+      await writeLine(`${lease} expired or revoked.`);
     }),
 });
 

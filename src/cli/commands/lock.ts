@@ -1,17 +1,19 @@
+import type { ChildProcess } from 'node:child_process';
 import { isatty } from 'node:tty';
 import type { ClusterClient } from '../../client/cluster-client.js';
+import type { Coordinator } from '../../coordination/index.js';
 import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
+import { asError, RaftkvError } from '../../lib/errors.js';
 import { IS_WINDOWS } from '../../lib/files.js';
+import { silentLogger } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withCoordinator, writeResponse } from '../connect.js';
+import { withLongRunningClient, writeResponse } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
-import { parsed, toggle } from '../flags.js';
-import { jsonLine } from '../print.js';
-import { interruption, type Program, startProgram } from '../processes.js';
-import { note, writeOut } from '../stdio.js';
-import { ttlSecondsOf } from '../values.js';
+import { parsed, parseTtlSeconds, toggle } from '../flags.js';
+import { note, writeResult } from '../output.js';
+import { interruption, startProgram, waitForExit } from '../processes.js';
 import { keyLines } from './keys.js';
 
 /**
@@ -22,6 +24,31 @@ const GRACE_PART = 0.08;
 
 const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
   new Promise((resolve) => void onAbort(AbortSignal.any(signals), resolve));
+
+/**
+ * Runs `work` with a coordinator, and closes it. This also releases its locks. Returns undefined if
+ * `interrupted` has ended the work.
+ */
+async function withCoordinator<T>(
+  globals: Globals,
+  work: (coordinator: Coordinator, client: ClusterClient) => Promise<T>,
+  interrupted?: AbortSignal,
+): Promise<T | undefined> {
+  const coordinate = async (client: ClusterClient) => {
+    const { createCoordinator } = await import('../../coordination/coordinator.js');
+    // The commands report a lost lease themselves.
+    const options = { defaultTimeoutMs: globals.commandTimeoutMs, logger: silentLogger };
+    const coordinator = createCoordinator({ client, ...options });
+    return work(coordinator, client).finally(() => coordinator.close());
+  };
+  return withLongRunningClient(globals, coordinate, interrupted).catch((thrown: unknown) => {
+    const isAbort =
+      thrown === interrupted?.reason ||
+      (thrown instanceof RaftkvError && thrown.code === 'CLIENT_ABORTED');
+    if (interrupted?.aborted && isAbort) return undefined;
+    throw thrown;
+  });
+}
 
 /** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
 async function printOwner(client: ClusterClient, name: string, globals: Globals): Promise<boolean> {
@@ -45,74 +72,65 @@ export const lock = defineCommand({
     'ETCD_LOCK_REV lower than the highest it has seen.',
   flags: {
     ttl: parsed(
-      ttlSecondsOf,
+      parseTtlSeconds,
       'release the lock of a crashed holder after this time; a number means seconds',
       '10s',
     ),
   },
   examples: [
-    'raftkv lock locks/nightly ./backup.sh --full  # runs once at a time in the whole cluster',
+    'raftkv lock locks/nightly ./backup.sh --full  # only one runs at a time in the cluster',
     'raftkv lock --ttl 30s locks/deploy  # holds the lock until Ctrl-C',
   ],
   maxOwnArgs: 2,
-  async run(call) {
-    const [name = '', ...command] = call.args;
-    const ttlMs = call.flags.ttl * 1000;
-    let program: Program | undefined;
+  async run({ args: [name = '', ...command], flags, globals }) {
+    const ttlMs = flags.ttl * 1000;
+    let program: ChildProcess | undefined;
     const interrupted = interruption((signal) => {
       // A terminal sends SIGINT to the command too. On Windows, all signals come from the terminal.
       const isFromTerminal = IS_WINDOWS || (signal === 'SIGINT' && [0, 1, 2].some(isatty));
-      if (!isFromTerminal) program?.process.kill(signal);
+      if (!isFromTerminal) program?.kill(signal);
     });
-    try {
-      return await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
-        const held = await coordinator.lock(name, { ttlMs, signal: interrupted });
-        const lost = held.signal;
-        const message = (): string =>
-          `lock ${name} is lost or at risk (${(lost.reason as Error).message})`;
-        try {
-          if (command.length === 0) {
-            await printOwner(client, name, call.globals);
-            await anyAbort(interrupted, lost);
-            if (interrupted.aborted) return ExitCode.ok;
-            throw new Failure(ExitCode.lockLost, message());
-          }
-          const started = startProgram(
-            command,
-            { ETCD_LOCK_KEY: held.key, ETCD_LOCK_REV: String(held.token) },
-            'inherit',
-          );
-          program = started;
-          const stopListening = onAbort(lost, () => {
-            started.process.kill('SIGTERM');
-            setTimeout(() => started.process.kill('SIGKILL'), ttlMs * GRACE_PART).unref();
-            note(`${message()}; terminating the command`);
-          });
-          // Stop listening first, because releasing the lock also aborts `lost`.
-          const exitCode = await started.ended.finally(stopListening);
-          return lost.aborted ? ExitCode.lockLost : exitCode;
-        } finally {
-          await held.release();
+    const hold = async (coordinator: Coordinator, client: ClusterClient) => {
+      const held = await coordinator.lock(name, { ttlMs, signal: interrupted });
+      const lost = held.signal;
+      const message = () => `lock ${name} is lost or at risk (${asError(lost.reason).message})`;
+      try {
+        if (command.length === 0) {
+          await printOwner(client, name, globals);
+          await anyAbort(interrupted, lost);
+          if (interrupted.aborted) return ExitCode.ok;
+          throw new Failure(ExitCode.lockLost, message());
         }
-      });
-    } catch (thrown) {
-      if (!interrupted.aborted || thrown !== interrupted.reason) throw thrown;
-      throw commandError(`interrupted while waiting for lock ${name}`);
-    }
+        const environment = { ETCD_LOCK_KEY: held.key, ETCD_LOCK_REV: String(held.token) };
+        program = startProgram(command, environment, 'inherit');
+        const stopListening = onAbort(lost, () => {
+          program?.kill('SIGTERM');
+          setTimeout(() => program?.kill('SIGKILL'), ttlMs * GRACE_PART).unref();
+          note(`${message()}; terminating the command`);
+        });
+        // Stop listening first, because releasing the lock also aborts `lost`.
+        const exitCode = await waitForExit(program).finally(stopListening);
+        return lost.aborted ? ExitCode.lockLost : exitCode;
+      } finally {
+        await held.release();
+      }
+    };
+    const exitCode = await withCoordinator(globals, hold, interrupted);
+    if (exitCode === undefined) throw commandError(`interrupted while waiting for lock ${name}`);
+    return exitCode;
   },
 });
 
 export const holder = defineCommand({
   usage: 'holder <name>',
   description:
-    'Shows who holds a lock, leads an election, runs the work of `once` or of `JOB/TICK`, ' +
-    'or owns `ASSIGNMENT/ITEM`: ' +
-    'its host and process, since when, its fencing token and its lease. ' +
-    'For clients of etcd, only token and lease are known. Fails if there is no holder.',
+    'Shows the holder of a lock, an election, a `once`, a job or an assignment. ' +
+    'For a job the name is JOB/TICK, and for an assignment it is ASSIGNMENT/ITEM. ' +
+    "Prints the holder's host, process ID, start time, fencing token and lease. " +
+    'For etcd clients, only the token and the lease are known. Fails if there is no holder.',
   examples: ['raftkv holder locks/nightly', 'raftkv holder main -w json'],
   async run({ args: [name = ''], globals }) {
-    const never = new AbortController().signal;
-    const found = await withCoordinator(globals, never, (coordinator) => coordinator.holder(name));
+    const found = await withCoordinator(globals, (coordinator) => coordinator.holder(name));
     if (found === undefined) {
       throw commandError(
         `nobody holds ${name}. If it is a job or an assignment, ask for ${name}/TICK ` +
@@ -123,11 +141,8 @@ export const holder = defineCommand({
     const fields = Object.entries({ host, pid, since: since?.toISOString(), token, lease }).filter(
       ([, value]) => value !== undefined,
     );
-    await writeOut(
-      globals.format === 'json'
-        ? jsonLine(Object.fromEntries(fields))
-        : fields.map(([field, value]) => `${field}: ${printable(String(value))}\n`),
-    );
+    const lines = fields.map(([field, value]) => `${field}: ${printable(String(value))}\n`);
+    await writeResult(globals, Object.fromEntries(fields), lines);
   },
 });
 
@@ -148,7 +163,7 @@ export const elect = defineCommand({
   flags: {
     listen: { ...toggle('observe the election'), alias: 'l' },
     ttl: parsed(
-      ttlSecondsOf,
+      parseTtlSeconds,
       'end the leadership of a crashed leader after this time; a number means seconds',
       '60s',
     ),
@@ -158,39 +173,30 @@ export const elect = defineCommand({
     'raftkv elect --ttl 10s main "$(hostname)"  # a crashed leader is replaced after 10 seconds',
     'raftkv elect --listen main',
   ],
-  async run(call) {
-    const [name = '', proposal] = call.args;
-    const isListening = call.flags.listen;
-    if (isListening === (proposal !== undefined)) {
+  async run({ args: [name = '', proposal], flags, globals }) {
+    if (flags.listen ? proposal !== undefined : proposal === undefined) {
       throw badArguments('elect takes either a proposal, to campaign, or -l, to observe');
     }
-    const ttlMs = call.flags.ttl * 1000;
     const interrupted = interruption();
-    try {
-      await withCoordinator(call.globals, interrupted, async (coordinator, client) => {
-        if (proposal === undefined) {
-          for await (const leader of coordinator.leader(name, { signal: interrupted })) {
-            if (leader !== undefined && !(await printOwner(client, name, call.globals))) return;
-          }
-          return;
+    const takePart = async (coordinator: Coordinator, client: ClusterClient) => {
+      if (proposal === undefined) {
+        for await (const leader of coordinator.leader(name, { signal: interrupted })) {
+          if (leader !== undefined && !(await printOwner(client, name, globals))) return;
         }
-        // Unlike the coordinator, the command does not campaign again after it has lost the
-        // leadership.
-        const over = new AbortController();
-        const lead = async ({ signal: lost }: { readonly signal: AbortSignal }): Promise<void> => {
-          await printOwner(client, name, call.globals);
-          await anyAbort(interrupted, lost);
-          over.abort(commandError('elect: session expired'));
-        };
-        await coordinator.lead(name, lead, {
-          value: proposal,
-          ttlMs,
-          signal: AbortSignal.any([interrupted, over.signal]),
-        });
-        if (!interrupted.aborted) over.signal.throwIfAborted();
-      });
-    } catch (thrown) {
-      if (!interrupted.aborted || thrown !== interrupted.reason) throw thrown;
-    }
+        return;
+      }
+      // Unlike the coordinator, the command does not campaign again after it has lost the
+      // leadership.
+      const over = new AbortController();
+      const lead = async ({ signal: lost }: { readonly signal: AbortSignal }) => {
+        await printOwner(client, name, globals);
+        await anyAbort(interrupted, lost);
+        over.abort(commandError('elect: session expired'));
+      };
+      const signal = AbortSignal.any([interrupted, over.signal]);
+      await coordinator.lead(name, lead, { value: proposal, ttlMs: flags.ttl * 1000, signal });
+      if (!interrupted.aborted) over.signal.throwIfAborted();
+    };
+    await withCoordinator(globals, takePart, interrupted);
   },
 });

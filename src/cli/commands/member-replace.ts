@@ -4,17 +4,15 @@ import { hasSameUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import { shownName } from '../../member/status/checks.js';
 import { ClusterService } from '../../rpc/generated/etcdserverpb.js';
-import { askEndpoints, type ClusterReport, type MemberView, viewCluster } from '../cluster-view.js';
+import { askForStatus, type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withClient } from '../connect.js';
-import { commandError, ExitCode, explain, Failure } from '../failure.js';
-import { duration, parsed, toggle } from '../flags.js';
+import { explain, send, withClient } from '../connect.js';
+import { commandError, ExitCode, Failure } from '../failure.js';
+import { duration, isId, toggle } from '../flags.js';
 import { findMemberId, unknownMember } from '../member-names.js';
-import { jsonLine } from '../print.js';
+import { writeLine, writeResult } from '../output.js';
 import { interruption } from '../processes.js';
-import { writeOut } from '../stdio.js';
-import { isId } from '../values.js';
-import { joiningSettings, peerUrlsOf, settingLines } from './cluster.js';
+import { joiningSettings, peerUrls, settingLines } from './cluster.js';
 
 const POLL_MS = 500;
 
@@ -24,25 +22,16 @@ export interface Replacement {
   readonly peerURLs: readonly string[];
 }
 
-type Step = 'remove' | 'add' | 'start' | 'promote';
-
-export interface Plan {
-  /** The remaining steps. */
-  readonly steps: readonly Step[];
-  /** The new member. Undefined before it has been added. */
-  readonly joined: MemberView | undefined;
-}
-
 /**
  * Plans the remaining steps from the current state of the cluster, so that an interrupted
  * replacement can continue. The failed member is removed first because it counts towards the quorum
- * that all other steps need.
+ * that all other steps need. `joined` is the new member, if it has been added.
  * @throws Failure when the replacement is unsafe, or the arguments do not match the cluster
  */
 export function planReplacement(
   views: readonly MemberView[],
   { failedId, name, peerURLs }: Replacement,
-): Plan {
+) {
   const reject = (why: string): never => {
     throw commandError(`${why}. Nothing was changed`);
   };
@@ -51,9 +40,7 @@ export function planReplacement(
   const joined = views.find((view) => view !== failed && hasSameUrls(view.peerUrls, peerURLs));
   const others = views.filter((view) => view !== failed && view !== joined);
   const stopped = others.filter((member) => !member.isRunning && member.name !== '');
-  if (failed?.isRunning) {
-    reject(`member ${shownName(failed)} is running; stop it first`);
-  }
+  if (failed?.isRunning) reject(`member ${shownName(failed)} is running; stop it first`);
   if (others.every((member) => member.isLearner)) {
     reject(
       `member ${formatId(failedId)} is the only voting member; ` +
@@ -78,7 +65,7 @@ export function planReplacement(
   if (joined?.name && joined.name !== name) {
     reject(`the member at ${urls} has the name ${joined.name}`);
   }
-  const steps: Step[] = [];
+  const steps: ('remove' | 'add' | 'start' | 'promote')[] = [];
   if (failed) steps.push('remove');
   if (!joined) steps.push('add');
   if (!joined?.name) steps.push('start');
@@ -99,7 +86,7 @@ export function findFailed(
   const added = views.find(
     (member) => member.isLearner && member.peerUrls.some((url) => peerURLs.includes(url)),
   );
-  const members = views.map(({ id: ID, name, peerUrls }) => ({ ID, name, peerURLs: peerUrls }));
+  const members = views.map(({ id, name, peerUrls }) => ({ ID: id, name, peerURLs: peerUrls }));
   const candidates = members.filter(({ ID }) => !(added?.isRunning && ID === added.id));
   const id = findMemberId(candidates, text);
   if (id === null && added === undefined) throw unknownMember(members, text);
@@ -109,19 +96,15 @@ export function findFailed(
 /**
  * Returns the state of the cluster after the responding member has applied all committed changes.
  */
-async function currentReport(globals: Globals): Promise<ClusterReport> {
-  await withClient(globals, (client) =>
-    client.call(ClusterService.MemberList, { linearizable: true }),
-  );
+async function viewCurrentCluster(globals: Globals) {
+  await send(globals, ClusterService.MemberList, { linearizable: true });
   return viewCluster(globals);
 }
 
 /** Leaves out the endpoints that do not answer. Otherwise each step would wait for them. */
 async function withAnswering(globals: Globals): Promise<Globals> {
-  const answers = await askEndpoints(globals, globals.endpoints);
-  const endpoints = [...answers].flatMap(([endpoint, answer]) =>
-    answer instanceof Error || answer.isLearner ? [] : [endpoint],
-  );
+  const { answers } = await askForStatus(globals);
+  const endpoints = answers.filter(({ answer }) => !answer.isLearner).map((one) => one.endpoint);
   return endpoints.length === 0 ? globals : { ...globals, endpoints };
 }
 
@@ -133,92 +116,74 @@ export const replaceMember = defineCommand({
     'it, waits until it has caught up, and promotes it. After an error or an interruption, ' +
     'run the same command again to continue.',
   flags: {
-    'peer-urls': parsed(peerUrlsOf, 'comma-separated peer URLs of the new member'),
+    'peer-urls': { ...peerUrls, describe: 'comma-separated peer URLs of the new member' },
     'dry-run': toggle('check the cluster and print the steps without executing them'),
     wait: duration('maximum time for the new member to start and to catch up', '10m'),
   },
   examples: ['raftkv member replace n3 n4 --peer-urls http://h4:2380'],
-  async run(call) {
-    const [failed = '', name = ''] = call.args;
-    const peerURLs = call.flags['peer-urls'];
-    const deadline = performance.now() + call.flags.wait;
-    const globals = await withAnswering(call.globals);
-    const { members: views } = await currentReport(globals);
+  async run({ args: [failed = '', name = ''], flags, globals: given }) {
+    const peerURLs = flags['peer-urls'];
+    const deadline = performance.now() + flags.wait;
+    const globals = await withAnswering(given);
+    const { members: views } = await viewCurrentCluster(globals);
     const failedId = findFailed(views, failed, peerURLs);
-    const plan = planReplacement(views, { failedId, name, peerURLs });
-    const tell = async (
-      step: string,
-      member: bigint,
-      text: string,
-      more: object = {},
-    ): Promise<void> => {
+    const { steps, joined } = planReplacement(views, { failedId, name, peerURLs });
+    if (flags['dry-run']) return writeLine(`steps: ${steps.join(', ') || 'none'}`);
+
+    const report = (step: string, member: bigint, text: string, more?: object) => {
       const id = formatId(member);
-      const isJson = globals.format === 'json';
-      await writeOut(isJson ? jsonLine({ step, id, ...more }) : [`Member ${id} ${text}\n`]);
+      return writeResult(globals, { step, id, ...more }, [`Member ${id} ${text}\n`]);
     };
-    if (call.flags['dry-run']) {
-      await writeOut([`steps: ${plan.steps.join(', ') || 'none'}\n`]);
-      return;
-    }
     const signal = interruption();
     /**
      * Repeats `attempt` until it returns a value. Also retries while the cluster is not ready for
      * the change.
      */
-    const until = async <T>(what: string, attempt: () => Promise<T | undefined>): Promise<T> => {
+    const until = async <T>(problem: string, attempt: () => Promise<T | undefined>): Promise<T> => {
       for (;;) {
         try {
           const result = await attempt();
-          if (result !== undefined) return result;
+          if (result) return result;
         } catch (thrown) {
-          const isTooEarly = hasReason(thrown, 'UNHEALTHY_CLUSTER', 'LEARNER_NOT_READY');
-          if (!isTooEarly) throw thrown;
+          if (!hasReason(thrown, 'UNHEALTHY_CLUSTER', 'LEARNER_NOT_READY')) throw thrown;
         }
-        if (performance.now() > deadline) {
-          throw commandError(`${what} within --wait`);
-        }
+        if (performance.now() > deadline) throw commandError(`${problem} within --wait`);
         await sleep(POLL_MS, undefined, { signal });
       }
     };
     try {
       await withClient(globals, async (client) => {
-        if (plan.steps.includes('remove')) {
+        if (steps.includes('remove')) {
           await until('the failed member was not removed', () =>
             client.call(ClusterService.MemberRemove, { ID: failedId }),
           );
-          await tell('removed', failedId, 'removed');
+          await report('removed', failedId, 'removed');
         }
-        const request = { peerURLs, isLearner: true };
-        const add = () =>
-          client.call(ClusterService.MemberAdd, request).then(({ member }) => member);
-        const ID = plan.joined?.id ?? (await until('the new member was not added', add)).ID;
-        const find = async () => {
+        const add = async () =>
+          (await client.call(ClusterService.MemberAdd, { peerURLs, isLearner: true })).member;
+        const ID = joined?.id ?? (await until('the new member was not added', add)).ID;
+        if (steps.includes('start')) {
           // The member that answers may not have applied the addition yet.
-          const { members } = await client.call(ClusterService.MemberList, { linearizable: true });
-          return { members, member: members.find((one) => one.ID === ID) };
-        };
-        if (plan.steps.includes('start')) {
-          const { member, members } = await find();
-          const environment = member === undefined ? {} : joiningSettings(name, member, members);
+          const list = async () =>
+            (await client.call(ClusterService.MemberList, { linearizable: true })).members;
+          const environment = joiningSettings(name, { ID, peerURLs }, await list());
           const advice =
             'has been added as a learner. ' +
             'Start it with an empty data directory and these settings:';
-          await tell('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
-          await until(
-            'the new member has not started',
-            async () => (await find()).member?.name || undefined,
+          await report('added', ID, `${advice}\n\n${settingLines(environment)}`, { environment });
+          await until('the new member has not started', async () =>
+            (await list()).find((member) => member.ID === ID && member.name !== ''),
           );
-          await tell('started', ID, `has started as ${name} and is receiving the data`);
+          await report('started', ID, `has started as ${name} and is receiving the data`);
         }
-        if (plan.steps.includes('promote')) {
+        if (steps.includes('promote')) {
           await until('the new member has not caught up', () =>
             client.call(ClusterService.MemberPromote, { ID }),
           );
-          await tell('promoted', ID, 'has caught up and is a voting member now');
+          await report('promoted', ID, 'has caught up and is a voting member now');
         }
-        await tell('done', ID, `has replaced ${failed}`, {
-          verdict: (await currentReport(globals)).verdict.summary.message,
-        });
+        const { verdict } = await viewCurrentCluster(globals);
+        await report('done', ID, `has replaced ${failed}`, { verdict: verdict.summary.message });
       });
     } catch (thrown) {
       const failure = signal.aborted

@@ -1,21 +1,25 @@
 import type { Client } from '../../client/client.js';
-import { ClientError } from '../../client/errors.js';
 import { executeRepair, planRepair, type RepairLogin } from '../../client/repair.js';
+import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import type { RepairResponse } from '../../rpc/generated/raftkv.status.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withEndpoint } from '../connect.js';
+import { askEach, onlyAt, withClient } from '../connect.js';
 import { commandError } from '../failure.js';
 import { toggle } from '../flags.js';
-import { confirm, writeOut } from '../stdio.js';
+import { confirm } from '../input.js';
+import { writeLine, writeOut } from '../output.js';
 
 export const repair = defineCommand({
   usage: 'repair',
   description:
-    'Repairs a cluster that has lost its majority for good. ' +
-    'The remaining member with the most data becomes a new cluster, which can lose the latest ' +
-    'writes. The command says so and asks. It refuses while a majority of the voters answers.',
-  flags: { yes: toggle('Do not ask') },
+    'Repairs a cluster that has permanently lost its majority. The remaining member with the ' +
+    'most data becomes a new cluster, which can lose the latest writes. The command explains ' +
+    'the consequences and asks for confirmation. It refuses while a majority of voters answers.',
+  flags: { yes: toggle('do not ask for confirmation') },
+  unreachableAdvice:
+    'set --endpoints to a member that has data. ' +
+    'For the member of an application, use --embedded or --data-dir',
   examples: ['raftkv repair --endpoints 10.0.0.1:2379', 'raftkv repair --embedded --yes'],
   async run({ flags, globals }) {
     const { auth } = globals;
@@ -23,38 +27,27 @@ export const repair = defineCommand({
     const login = hasPassword ? { user: auth.username, password: auth.password } : {};
     const withoutLogin = hasPassword ? { ...globals, auth: undefined } : globals;
     const endpoint = globals.embeddedDir ?? (await bestEndpoint(withoutLogin, login));
-    return withEndpoint(withoutLogin, endpoint, (client) => repairWith(client, login, flags.yes));
+    return withClient(onlyAt(withoutLogin, endpoint), (client) =>
+      repairWith(client, login, flags.yes),
+    );
   },
 });
 
 /** Returns the endpoint of the member with the most data, or another one if it does not respond. */
 async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<string> {
-  const ask = async (endpoint: string) => {
-    const plan = await withEndpoint(globals, endpoint, (client) => planRepair(client, login));
-    return { endpoint, plan };
-  };
-  const outcomes = await Promise.allSettled(globals.endpoints.map(ask));
-  const answers = outcomes.flatMap((one) => (one.status === 'fulfilled' ? one.value : []));
-  const first = answers.find(({ plan }) => plan.refusal === '') ?? answers[0];
-  if (first === undefined) throw explained((outcomes[0] as PromiseRejectedResult).reason);
-  const better = await Promise.any(first.plan.betterEndpoints.map(ask)).catch(() => null);
-  return (better?.plan.refusal === '' ? better : first).endpoint;
-}
-
-/** The usual advice, to start a member or a new cluster, would mislead here. */
-function explained(thrown: unknown): unknown {
-  if (!(thrown instanceof ClientError) || thrown.code !== 'CLIENT_UNREACHABLE') return thrown;
-  if (/certificate|TLS/.test(thrown.message)) return thrown;
-  return commandError(
-    `${thrown.message}; set --endpoints to a member that has data. ` +
-      'For the member of an application, use --embedded or --data-dir',
-  );
+  const ask = (endpoint: string) =>
+    withClient(onlyAt(globals, endpoint), (client) => planRepair(client, login));
+  const { answers, failures } = await askEach(globals.endpoints, ask);
+  const first = answers.find(({ answer }) => answer.refusal === '') ?? answers[0];
+  if (first === undefined) throw asError(failures[0]?.error);
+  const better = await askEach(first.answer.betterEndpoints, ask);
+  return (better.answers.find(({ answer }) => answer.refusal === '') ?? first).endpoint;
 }
 
 async function repairWith(client: Client, login: RepairLogin, isConfirmed: boolean): Promise<void> {
   const plan = await planRepair(client, login);
   if (plan.refusal !== '') throw commandError(`nothing was repaired: ${plan.refusal}`);
-  await writeOut([consequencesOf(plan)]);
+  await writeLine(describeConsequences(plan));
   if (!isConfirmed) await confirm('repair the cluster', 'nothing was repaired');
   const { clusterId, revision } = await executeRepair(client, login, plan);
   const next = plan.isSelfManaged
@@ -67,7 +60,7 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
   ]);
 }
 
-function consequencesOf(plan: RepairResponse): string {
+function describeConsequences(plan: RepairResponse): string {
   const { name, revision, unappliedEntries, missing, survivors, outdated, isSelfManaged } = plan;
   const fate = isSelfManaged ? 'set their data aside and join again' : 'stop, and keep their data';
   const lines = [
@@ -75,21 +68,21 @@ function consequencesOf(plan: RepairResponse): string {
     `${name} becomes a new cluster, with its data up to revision ${revision}` +
       (unappliedEntries > 0 ? ` and ${unappliedEntries} later entries of its log.` : '.'),
     ...(survivors.length > 0
-      ? [`These members answer, and have no later data: ${survivors.join(', ')}.`]
+      ? [`These members answer, and have no newer data: ${survivors.join(', ')}.`]
       : []),
     '',
-    '- Writes that only the missing voters have stored are lost, also acknowledged ones.',
-    '- A lock among these writes can be granted again while its owner still uses it.',
-    '  The new fencing tokens are higher. Watches end as compacted.',
+    '- Writes that only the missing voters have stored are lost, even acknowledged ones.',
+    '- If these writes include a lock, it can be granted again while its owner still uses it.',
+    '  New fencing tokens are higher than the old ones. Watches end with a compaction error.',
     '- If the missing voters are only cut off, they may still serve their clients.',
-    `  Stop them first: all that they accept is lost when they reach ${name}.`,
+    `  Stop them first, because all writes that they accept are lost when they reach ${name}.`,
     `- All other members ${fate}.`,
   ];
   if (outdated.length > 0) {
     lines.push(
-      `  But release 0.2.0 does not, and can go on as a second cluster: ${outdated.join(', ')}.`,
+      `  Members that run release 0.2.0 do not, and can cause a split brain: ${outdated.join(', ')}.`,
       '  Stop these members, and upgrade them before you start them again.',
     );
   }
-  return `${lines.join('\n')}\n\n`;
+  return `${lines.join('\n')}\n`;
 }

@@ -1,7 +1,7 @@
 /* `raftkv snapshot restore` into a running cluster (docs/design/backups.md). */
 import { randomInt } from 'node:crypto';
 import { open, stat } from 'node:fs/promises';
-import { type BackupReading, type Census, withBackup } from '../../backup/format/reader.js';
+import { type BackupReading, withBackup } from '../../backup/format/reader.js';
 import { shortageOf } from '../../backup/format/uploaded.js';
 import { nameForSafetyBackup, parseBackupName } from '../../backup/names.js';
 import type { Client } from '../../client/client.js';
@@ -11,6 +11,7 @@ import { SystemClock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import { formatId, formatPaddedId } from '../../lib/ids.js';
 import { MIN_FREE_BYTES } from '../../lib/limits.js';
+import { counted, shownName } from '../../member/status/checks.js';
 import { AuthService } from '../../rpc/generated/etcdserverpb.js';
 import {
   ClusterStatusService,
@@ -20,12 +21,11 @@ import {
 } from '../../rpc/generated/raftkv.status.js';
 import { findBackup, openLocation, withLocalFile } from '../backups.js';
 import type { Globals } from '../command.js';
-import { withClient } from '../connect.js';
-import { commandError, explain } from '../failure.js';
-import { humanBytes } from '../print.js';
+import { explain, withClient } from '../connect.js';
+import { commandError } from '../failure.js';
+import { confirm } from '../input.js';
+import { humanBytes, note, withProgress, writeLine, writeOut } from '../output.js';
 import { interruption } from '../processes.js';
-import { withProgress } from '../progress.js';
-import { confirm, note, writeOut } from '../stdio.js';
 import { saveAt, saveToFile } from './snapshot-save.js';
 
 /**
@@ -44,25 +44,19 @@ export interface RunningRestore extends BackupReading {
   readonly isConfirmed: boolean;
 }
 
-/** A verified backup in a local file. */
-interface Backup extends Census {
-  readonly location: string;
-  readonly path: string;
-  readonly sizeBytes: number;
-  readonly revision: number;
-}
+type Backup = Awaited<ReturnType<typeof inspect>>;
 
 export async function restoreRunning(location: string, options: RunningRestore): Promise<void> {
   const { store, name } = await openLocation(location, options.keyPath);
   const file = await findBackup(store, name);
   const saveTo = options.saveTo || store.locationOf('');
   await withClient(options.globals, async (client) => {
-    const { members } = await client.call(ClusterStatusService.Members, {}).catch(withAdvice);
+    const { members } = await client.call(ClusterStatusService.Members, {});
     const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
     if (isEncrypted && options.keyPath === '' && options.saveTo === '') {
       throw commandError(
         `nothing was restored: the cluster encrypts its backups, but ${saveTo} would have the ` +
-          'present state without encryption; give --backup-key-file, or a safe place in --save-to',
+          'current state without encryption; give --backup-key-file, or a safe place in --save-to',
       );
     }
     const hasBackups = members.some(({ status }) => status?.backups);
@@ -72,7 +66,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
       const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
       const shortage = shortageOf(members, { ...backup, diskBytes }, humanBytes);
       if (shortage) throw commandError(`nothing was restored: ${shortage}`);
-      await writeOut([await consequencesOf(client, members, backup, saveTo)]);
+      await writeLine(await describeConsequences(client, members, backup, saveTo));
       if (!options.isConfirmed) await confirm('restore the backup', 'nothing was restored');
       hasBegun = true;
       const signal = interruption();
@@ -87,7 +81,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
 export async function cancelRunning(client: Client): Promise<void> {
   const { members } = await client.call(ClusterStatusService.Members, {});
   const ids = new Set(members.map(({ status }) => status?.restoreId ?? 0n).filter(Boolean));
-  if (ids.size === 0) throw commandError('no restore is under way');
+  if (ids.size === 0) throw commandError('no restore is in progress');
   for (const id of ids) {
     await client.call(RestoreService.Restore, { step: Step.CANCEL, id });
     try {
@@ -97,25 +91,19 @@ export async function cancelRunning(client: Client): Promise<void> {
       if (isRefusal(thrown)) continue;
       throw thrown;
     }
-    throw commandError('too late: the backup was restored; to undo it, restore before-restore-*');
+    throw commandError(
+      'too late: the backup was restored; to undo that, restore the file named before-restore-*',
+    );
   }
-  await writeOut(['The restore was cancelled, and writes go on.\n']);
+  await writeLine('The restore was cancelled, and writes are accepted again.');
 }
 
 function isRefusal(thrown: unknown): boolean {
   return thrown instanceof ClientError && thrown.message.includes('the restore has failed');
 }
 
-/** The usual advice, to start a new cluster, would mislead here. */
-function withAdvice(thrown: unknown): never {
-  if (!(thrown instanceof ClientError) || thrown.code !== 'CLIENT_UNREACHABLE') throw thrown;
-  throw commandError(
-    `${thrown.message}; set --endpoints to the running cluster. ` +
-      'Without one, use `raftkv server --restore-from`, or add --data-dir',
-  );
-}
-
-async function inspect(path: string, location: string, reading: BackupReading): Promise<Backup> {
+/** Verifies a backup in a local file, and describes it. */
+async function inspect(path: string, location: string, reading: BackupReading) {
   const { size: sizeBytes } = await stat(path);
   return withBackup(path, reading, (backup) => {
     backup.verify();
@@ -123,7 +111,7 @@ async function inspect(path: string, location: string, reading: BackupReading): 
   });
 }
 
-async function consequencesOf(
+async function describeConsequences(
   client: Client,
   members: readonly DescribedMember[],
   backup: Backup,
@@ -131,33 +119,34 @@ async function consequencesOf(
 ): Promise<string> {
   const { header, enabled } = await client.call(AuthService.AuthStatus, {});
   const keys = members.find(({ id }) => id === header.memberId)?.status?.keys ?? 0;
-  const names = (some: readonly DescribedMember[]) =>
-    some.map(({ id, name }) => name || formatId(id)).join(', ');
+  const names = (some: readonly DescribedMember[]) => some.map(shownName).join(', ');
   const silent = members.filter(({ status }) => status === undefined);
   const lines = [
-    `Cluster ${formatPaddedId(header.clusterId)} (${names(members)}) has ${keys} keys, ` +
-      `at revision ${header.revision}.`,
-    `${backup.location} has ${backup.keys} keys and ${backup.users} users, ` +
-      `at revision ${backup.revision}.`,
+    `Cluster ${formatPaddedId(header.clusterId)} (${names(members)}) has ` +
+      `${counted(keys, 'key')}, at revision ${header.revision}.`,
+    `${backup.location} has ${counted(backup.keys, 'key')} and ` +
+      `${counted(backup.users, 'user')}, at revision ${backup.revision}.`,
     '',
-    '- The backup replaces all keys, leases, users and roles. All changes after it are lost.',
-    `- The present state is first saved at ${saveTo}.`,
+    '- The backup replaces all keys, leases, users and roles. All later changes are lost.',
+    `- The current state is first saved at ${saveTo}.`,
     '- Writes are refused until the restore ends.',
-    '- All leases and locks of the clients end. A lock can be granted again while its owner still',
-    '  uses it. The new fencing tokens are higher. Watches and other streams end.',
+    '- All client leases and locks end. A lock can be granted again while its owner still',
+    '  uses it. New fencing tokens are higher than the old ones. Watches and other streams end.',
   ];
   if (enabled) {
     lines.push(
-      '- Authentication stays enabled, and the users who have the role root now stay as they are.',
-      '  The others get their former passwords and roles back, also deleted administrators.',
+      '- Authentication stays enabled, and the users who now have the root role do not change.',
+      '  All other users get their old passwords and roles back, even deleted administrators.',
     );
   } else if (backup.isAuthEnabled) {
     lines.push('- The backup enables authentication. You then need one of its users.');
   }
   if (silent.length > 0) {
-    lines.push(`- These members do not answer, and follow when they return: ${names(silent)}.`);
+    lines.push(
+      `- These members do not answer, and will catch up when they return: ${names(silent)}.`,
+    );
   }
-  return `${lines.join('\n')}\n\n`;
+  return `${lines.join('\n')}\n`;
 }
 
 /** Resolves as `restoreCluster` does. */
@@ -178,7 +167,7 @@ async function execute(
         backup: backup.location,
         backupTimelineId: parseBackupName(backup.location)?.timelineId,
         sizeBytes: backup.sizeBytes,
-        save: async () => void (saved = await savePresentState(id, options, signal)),
+        save: async () => void (saved = await saveCurrentState(id, options, signal)),
         async read(offset) {
           report(offset, backup.sizeBytes);
           const part = await file.read(Buffer.allocUnsafe(PART_BYTES), 0, PART_BYTES, offset);
@@ -200,7 +189,7 @@ async function execute(
       isFinishing && !isRefusal(thrown)
         ? 'the backup may have been restored, see `raftkv status`'
         : 'nothing was restored';
-    const reason = signal.aborted ? 'interrupted' : reasonOf(thrown, options.globals);
+    const reason = signal.aborted ? 'interrupted' : describeError(thrown, options.globals);
     throw commandError(`${outcome}: ${reason}`);
   } finally {
     await file.close();
@@ -219,16 +208,16 @@ async function reportFirstBackup(client: Client, revision: number | null, signal
       ({ status }) =>
         status?.backups && status.revision >= revision && status.backups.ageSeconds >= 0,
     );
-    if (isBackedUp) return note('The restored data have a scheduled backup.');
+    if (isBackedUp) return note('A scheduled backup of the restored data has been written.');
     await clock.sleep(BACKUP_POLL_MS, signal);
   }
   note(
-    'warning: until `raftkv status` shows a good backup, a loss of all disks brings back the ' +
+    'warning: until `raftkv status` shows a good backup, losing all disks would bring back the ' +
       'data from before this restore',
   );
 }
 
-async function savePresentState(id: bigint, options: RunningRestore, signal: AbortSignal) {
+async function saveCurrentState(id: bigint, options: RunningRestore, signal: AbortSignal) {
   const { globals, saveTo, keyPath } = options;
   const save = async (file: string): Promise<void> => {
     await saveToFile(globals, file, signal);
@@ -238,12 +227,12 @@ async function savePresentState(id: bigint, options: RunningRestore, signal: Abo
     );
   };
   return saveAt(saveTo, nameForSafetyBackup, keyPath, signal, save).catch((thrown: unknown) => {
-    const reason = reasonOf(thrown, globals);
-    throw commandError(`the present state was not saved (see --save-to): ${reason}`);
+    const reason = describeError(thrown, globals);
+    throw commandError(`the current state was not saved (see --save-to): ${reason}`);
   });
 }
 
-function reasonOf(thrown: unknown, globals: Globals): string {
+function describeError(thrown: unknown, globals: Globals): string {
   if (thrown instanceof ClientError && thrown.message.includes('not capable')) {
     return 'a member has never started, or last ran 0.2.0; start or remove it';
   }

@@ -4,31 +4,32 @@ import { dirname } from 'node:path';
 import { isatty } from 'node:tty';
 import type { EtcdBackup } from '../../backup/format/reader.js';
 import { ClientError } from '../../client/errors.js';
+import type { CallOptions } from '../../client/types.js';
 import { parseS3Url } from '../../config/urls.js';
+import { asError } from '../../lib/errors.js';
 import { replaceFile } from '../../lib/files.js';
 import { MaintenanceService, type SnapshotResponse } from '../../rpc/generated/etcdserverpb.js';
 import { ClusterStatusService } from '../../rpc/generated/raftkv.status.js';
 import { keyFile, openLocation, withTemporaryFile } from '../backups.js';
+import { askForStatus } from '../cluster-view.js';
 import { defineCommand, type Globals } from '../command.js';
-import { withClient, withEndpoint } from '../connect.js';
-import { badArguments, commandError, ExitCode, explain, Failure } from '../failure.js';
+import { explain, onlyAt, send, withClient } from '../connect.js';
+import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
 import { value } from '../flags.js';
+import { note, withProgress, writeLine } from '../output.js';
 import { interruption } from '../processes.js';
-import { withProgress } from '../progress.js';
-import { note, writeOut } from '../stdio.js';
 
 const STDOUT = 1;
 const HASH_BYTES = 32;
-const FULL_PIPE_PAUSE_MS = 1;
+const FULL_PIPE_WAIT_MS = 1;
 
 export const save = defineCommand({
   usage: 'snapshot save <location>',
   description:
     'Saves a snapshot to a file, to s3://BUCKET/KEY, or with - to standard output. ' +
-    'In a folder or in s3://BUCKET/PREFIX/, it is named like a scheduled backup, ' +
-    'and counts as one. ' +
-    'It contains keys with their history, leases, users and roles. ' +
-    'Of several endpoints, it uses the one with the latest data. ' +
+    'In a folder or in s3://BUCKET/PREFIX/, the file is named like a scheduled backup, and is ' +
+    'treated as one. A snapshot contains the keys with their history, leases, users and roles. ' +
+    'With several endpoints, the command uses the one with the latest data. ' +
     'The file appears only after it is complete, verified and synced to disk.',
   flags: {
     'data-dir': value(
@@ -44,33 +45,28 @@ export const save = defineCommand({
     'raftkv snapshot save backup.db --data-dir n1  # from a member that does not start',
   ],
   async run({ args: [path = ''], flags, globals }) {
-    const [dataDir, walDir] = [flags['data-dir'], flags['wal-dir']];
-    const keyPath = flags['backup-key-file'];
-    if (dataDir === '' && walDir !== '') {
-      throw badArguments('--wal-dir needs --data-dir');
-    }
+    const { 'data-dir': dataDir, 'wal-dir': walDir, 'backup-key-file': keyPath } = flags;
+    if (dataDir === '' && walDir !== '') throw badArguments('--wal-dir needs --data-dir');
     if (path === '-') {
       if (dataDir !== '' || keyPath !== '') {
         throw badArguments(`${dataDir ? '--data-dir' : '--backup-key-file'} needs a file, not -`);
       }
-      return explained(globals, () => saveToStdout(globals));
+      return asTransfer(globals, saveToStdout(globals));
     }
     if (keyPath === '' && dataDir === '' && (await openLocation(path, '')).name === null) {
-      await explained(globals, () => requireUnencryptedBackups(globals, path));
+      await asTransfer(globals, requireUnencryptedBackups(globals, path));
     }
     const signal = interruption();
     let version = '';
-    const saveTo = (file: string): Promise<void> =>
-      dataDir !== ''
-        ? saveStopped(dataDir, walDir || null, file, signal)
-        : explained(globals, async () => void (version = await saveToFile(globals, file, signal)));
+    const saveTo = async (file: string) => {
+      if (dataDir !== '') await saveStopped(dataDir, walDir || null, file, signal);
+      else version = await asTransfer(globals, saveToFile(globals, file, signal));
+    };
     try {
       const { nameForBackup } = await import('../../backup/names.js');
       const location = await saveAt(path, nameForBackup, keyPath, signal, saveTo);
-      await writeOut([
-        `Snapshot saved at ${location}\n`,
-        version === '' ? '' : `Server version ${version}\n`,
-      ]);
+      await writeLine(`Snapshot saved at ${location}`);
+      if (version !== '') await writeLine(`Server version ${version}`);
     } catch (thrown) {
       const { UnverifiedBackupError } = await import('../../backup/stores/store.js');
       if (!signal.aborted || thrown instanceof UnverifiedBackupError) throw thrown;
@@ -120,28 +116,24 @@ export async function saveAt(
  * unencrypted backup from a folder, and would wait instead.
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
-  const answer = await withClient(globals, (client) =>
-    client.call(ClusterStatusService.Members, {}).catch((thrown: unknown) => {
-      // etcd does not have this service.
-      if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
-      throw thrown;
-    }),
-  );
+  const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {
+    // etcd does not have this service.
+    if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
+    throw thrown;
+  });
   if (!answer?.members.some(({ status }) => status?.backups?.isEncrypted)) return;
   throw commandError(
-    `nothing was saved: the cluster encrypts its backups, and one without encryption in ` +
+    `nothing was saved: the cluster encrypts its backups, and an unencrypted one in ` +
       `${folder} could block a restore; give --backup-key-file, or name a file in another folder`,
   );
 }
 
 /** As in etcdctl, all failures of a transfer have one exit code. */
-async function explained(globals: Globals, work: () => Promise<void>): Promise<void> {
-  try {
-    await work();
-  } catch (thrown) {
+function asTransfer<T>(globals: Globals, work: Promise<T>): Promise<T> {
+  return work.catch((thrown: unknown) => {
     const failure = explain(thrown, globals);
     throw failure === null ? thrown : new Failure(ExitCode.interrupted, failure.message);
-  }
+  });
 }
 
 /** Resolves to the version of the server. */
@@ -150,7 +142,7 @@ export async function saveToFile(
   path: string,
   signal: AbortSignal,
 ): Promise<string> {
-  requireDirectoryOf(path);
+  requireParent(path);
   const { verifyBackup } = await import('../../backup/restore/manual.js');
   let version = '';
   await replaceFile(path, async ({ fd }, partialPath) => {
@@ -163,9 +155,7 @@ export async function saveToFile(
 
 /** Output cannot be taken back, so only the exit code shows whether the snapshot is complete. */
 async function saveToStdout(globals: Globals): Promise<void> {
-  if (isatty(STDOUT)) {
-    throw badArguments('a snapshot is binary; redirect it to a file or pipe');
-  }
+  if (isatty(STDOUT)) throw badArguments('a snapshot is binary; redirect it to a file or pipe');
   const hash = createHash('sha256');
   let tail: Buffer = Buffer.alloc(0);
   await receive(globals, (blob) => {
@@ -186,7 +176,7 @@ function writeAll(fd: number, blob: Uint8Array): void {
     } catch (thrown) {
       // Standard output may be a non-blocking pipe.
       if ((thrown as NodeJS.ErrnoException).code !== 'EAGAIN') throw thrown;
-      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FULL_PIPE_PAUSE_MS);
+      Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FULL_PIPE_WAIT_MS);
     }
   }
 }
@@ -195,10 +185,10 @@ function writeAll(fd: number, blob: Uint8Array): void {
 function receive(
   globals: Globals,
   onBlob: (blob: Uint8Array) => void,
-  options: { readonly signal?: AbortSignal } = {},
+  options?: CallOptions,
 ): Promise<string> {
   return withProgress('Saving', async (report) => {
-    const endpoints = await latestEndpoints(globals, options);
+    const source = await selectLatest(globals, options);
     let version = '';
     let isUnconfirmed = false;
     let doneBytes = 0;
@@ -208,49 +198,40 @@ function receive(
       doneBytes += response.blob.length;
       report(doneBytes, doneBytes + response.remainingBytes);
     };
-    await withClient({ ...globals, endpoints }, (client) =>
+    await withClient(source, (client) =>
       client.receive(MaintenanceService.Snapshot, {}, onResponse, options),
     );
     if (isUnconfirmed) {
-      note('warning: the member reaches no majority, so the snapshot may lack acknowledged writes');
+      note('warning: the member has no quorum, so the snapshot may lack acknowledged writes');
     }
     return version;
   });
 }
 
 /**
- * Returns a list with the single best endpoint. Among those that respond, it prefers voters, then
+ * Returns the options with only the best endpoint. Among those that respond, it prefers voters, then
  * members that have a leader, then the highest revision.
  */
-async function latestEndpoints(
-  globals: Globals,
-  options: { readonly signal?: AbortSignal },
-): Promise<Globals['endpoints']> {
-  if (globals.endpoints.length === 1) return globals.endpoints;
-  const results = await Promise.allSettled(
-    globals.endpoints.map(async (endpoint) => {
-      const { header, isLearner, leader } = await withEndpoint(globals, endpoint, (client) =>
-        client.call(MaintenanceService.Status, {}, options),
-      );
-      return { endpoint, isLearner, hasLeader: leader !== 0n, ...header };
-    }),
-  );
-  const answers = results.flatMap((result) => (result.status === 'fulfilled' ? result.value : []));
+async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
+  if (globals.endpoints.length === 1) return globals;
+  const { answers, failures } = await askForStatus(globals, globals.endpoints, options);
   // A learner that was added by hand sends no snapshot.
   const [latest] = answers.toSorted(
-    (a, b) =>
+    ({ answer: a }, { answer: b }) =>
       Number(a.isLearner) - Number(b.isLearner) ||
-      Number(b.hasLeader) - Number(a.hasLeader) ||
-      b.revision - a.revision,
+      Number(a.leader === 0n) - Number(b.leader === 0n) ||
+      b.header.revision - a.header.revision,
   );
-  if (latest === undefined) throw (results[0] as PromiseRejectedResult).reason;
-  const other = answers.find(({ clusterId }) => clusterId !== latest.clusterId);
-  if (other === undefined) return [latest.endpoint];
-  const both = `${latest.endpoint} and ${other.endpoint}`;
-  throw commandError(`${both} belong to different clusters; use only one of them`);
+  if (latest === undefined) throw asError(failures[0]?.error);
+  const { clusterId } = latest.answer.header;
+  const other = answers.find(({ answer }) => answer.header.clusterId !== clusterId);
+  if (other === undefined) return onlyAt(globals, latest.endpoint);
+  throw commandError(
+    `${latest.endpoint} and ${other.endpoint} belong to different clusters; use only one of them`,
+  );
 }
 
-function requireDirectoryOf(path: string): void {
+function requireParent(path: string): void {
   const directory = dirname(path);
   if (existsSync(directory)) return;
   throw commandError(`directory ${directory} does not exist; create it first`);
@@ -262,7 +243,7 @@ async function saveStopped(
   path: string,
   signal: AbortSignal,
 ): Promise<void> {
-  requireDirectoryOf(path);
+  requireParent(path);
   const { saveDirectory } = await import('../../backup/save-directory.js');
   const { revision, loss } = await withProgress('Saving', (report) =>
     saveDirectory(dataDir, walDir, path, (savedBytes) => {

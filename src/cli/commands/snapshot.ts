@@ -1,22 +1,19 @@
 import { stat } from 'node:fs/promises';
-import { ConfigError } from '../../config/errors.js';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
 import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import {
-  backupsOf,
   findBackup,
   keyFileOrVariable,
+  listBackups,
   openLocation,
   withLocalFile,
 } from '../backups.js';
 import { type Command, defineCommand } from '../command.js';
 import { withClient } from '../connect.js';
-import { badArguments } from '../failure.js';
+import { badArguments, commandError } from '../failure.js';
 import { integer, toggle, value } from '../flags.js';
-import { humanBytes, jsonLine, printRows } from '../print.js';
-import { withProgress } from '../progress.js';
-import { note, writeOut } from '../stdio.js';
+import { formatRows, humanBytes, note, withProgress, writeResult } from '../output.js';
 import { save } from './snapshot-save.js';
 
 const backups = () => import('../../backup/restore/manual.js');
@@ -28,14 +25,14 @@ const skipHashCheck = toggle(
 const list = defineCommand({
   usage: 'snapshot list <location>',
   description:
-    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, by their revisions. ' +
-    'A restore takes the one that is marked as newest. If several are, it waits for your choice. ' +
-    'The command reads only their names, and does not verify them.',
+    'Lists the backups in a folder or in s3://BUCKET/PREFIX/, ordered by revision. A restore ' +
+    'uses the one that is marked as newest. If several are marked, it waits until you choose ' +
+    'one. The command reads only the file names, and does not verify the backups.',
   examples: ['raftkv snapshot list s3://my-bucket/raftkv/ -w table'],
   hasTable: true,
   async run({ args: [location = ''], globals }) {
     const { store } = await openLocation(location.replace(/(?<=[^/])$/, '/'), '');
-    const found = (await backupsOf(store))
+    const found = (await listBackups(store))
       .map(({ name, scheduled, modifiedTime, sizeBytes, isNewest }) => ({
         name,
         time: new Date(scheduled?.time ?? modifiedTime).toISOString().replace(/\.\d+/, ''),
@@ -45,7 +42,6 @@ const list = defineCommand({
         isNewest,
       }))
       .sort((a, b) => Number(a.revision) - Number(b.revision) || a.time.localeCompare(b.time));
-    if (globals.format === 'json') return void (await writeOut(jsonLine({ backups: found })));
     const rows = found.map(({ name, time, revision, size, timeline, isNewest }) => [
       name,
       time,
@@ -53,7 +49,8 @@ const list = defineCommand({
       humanBytes(size),
       isNewest ? `${timeline} (newest)`.trim() : timeline,
     ]);
-    await writeOut(printRows(globals, ['NAME', 'TIME', 'REVISION', 'SIZE', 'TIMELINE'], rows));
+    const head = ['NAME', 'TIME', 'REVISION', 'SIZE', 'TIMELINE'];
+    await writeResult(globals, { backups: found }, formatRows(globals, head, rows));
   },
 });
 
@@ -61,8 +58,8 @@ const status = defineCommand({
   usage: 'snapshot status <location>',
   description:
     'Verifies a snapshot file of raftkv or etcd. Prints its hash, its last revision, ' +
-    'the number of its keys and its size. ' +
-    'Of a folder or of s3://BUCKET/PREFIX/, it takes the newest backup.',
+    'its key count and its size. ' +
+    'Given a folder or s3://BUCKET/PREFIX/, it uses the newest backup.',
   flags: { 'skip-hash-check': skipHashCheck, 'backup-key-file': keyFileOrVariable },
   examples: [
     'raftkv snapshot status backup.db -w table',
@@ -78,12 +75,9 @@ const status = defineCommand({
       ...(await inspectBackup(path, { skipHashCheck: flags['skip-hash-check'] })),
       size: (await stat(path)).size,
     }));
-    if (globals.format === 'json') {
-      await writeOut(jsonLine({ hash, revision, totalKey, totalSize: size }));
-    } else {
-      const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
-      await writeOut(printRows(globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]));
-    }
+    const row = [hash.toString(16), String(revision), String(totalKey), humanBytes(size)];
+    const table = formatRows(globals, ['HASH', 'REVISION', 'TOTAL KEYS', 'TOTAL SIZE'], [row]);
+    await writeResult(globals, { hash, revision, totalKey, totalSize: size }, table);
   },
 });
 
@@ -105,15 +99,18 @@ const directoryFlags = {
 const restore = defineCommand({
   usage: 'snapshot restore <location>',
   description:
-    'Replaces the data of the running cluster by a snapshot of raftkv or etcd, from a file or ' +
-    's3://BUCKET/KEY. Of a folder or of s3://BUCKET/PREFIX/, it takes the newest backup. ' +
-    'It says what is lost, asks, and first saves the present state. ' +
-    'With --data-dir or another flag of a member, it creates a data directory instead, as ' +
-    'etcdutl does: run it for each member of a new cluster, with the same file and ' +
-    '--initial-cluster.',
+    'Replaces the data of the running cluster with a snapshot. The snapshot can be from raftkv ' +
+    'or etcd, in a file or at s3://BUCKET/KEY. Given a folder or s3://BUCKET/PREFIX/, the ' +
+    'command uses the newest backup. It shows what will be lost, asks for confirmation, and ' +
+    'saves the current state first. With --data-dir or another member flag, it creates a data ' +
+    'directory instead, as etcdutl does. In that case, run it for each member of the new ' +
+    'cluster, with the same file and --initial-cluster.',
+  unreachableAdvice:
+    'set --endpoints to the running cluster. ' +
+    'If there is none, use `raftkv server --restore-from`, or add --data-dir',
   flags: {
-    yes: toggle('do not ask'),
-    'save-to': value('where to save the present state; default: beside the snapshot'),
+    yes: toggle('do not ask for confirmation'),
+    'save-to': value('where to save the current state; default: next to the snapshot'),
     'backup-key-file': keyFileOrVariable,
     'skip-hash-check': skipHashCheck,
     ...directoryFlags,
@@ -124,7 +121,7 @@ const restore = defineCommand({
       'n1=http://h1:2380,n2=http://h2:2380,n3=http://h3:2380 --initial-advertise-peer-urls ' +
       'http://h1:2380',
     'raftkv snapshot restore backup.db --data-dir n1 --bump-revision 1000000000 ' +
-      '--mark-compacted  # for clients that store revisions: their caches and watches start again',
+      '--mark-compacted  # makes clients that store revisions reset their caches and watches',
   ],
   async run({ args: [backup = ''], flags, given, globals }) {
     if (!Object.keys(directoryFlags).some((name) => given.has(name))) {
@@ -141,7 +138,7 @@ const restore = defineCommand({
     const dataDir = flags['data-dir'] || `${name}.raftkv`;
     const walDir = flags['wal-dir'] || null;
     const bumpRevision = flags['bump-revision'];
-    if (bumpRevision < 0 || bumpRevision > 0 !== flags['mark-compacted']) {
+    if (flags['mark-compacted'] ? bumpRevision <= 0 : bumpRevision !== 0) {
       throw badArguments('--bump-revision needs a positive number and --mark-compacted');
     }
     const members = parseInitialCluster(flags['initial-cluster']);
@@ -150,9 +147,9 @@ const restore = defineCommand({
     );
     const own = members.find((member) => member.name === name);
     if (!own || !hasSameUrls(own.peerURLs, urls)) {
-      throw new ConfigError(
+      throw commandError(
         `--initial-cluster has no ${name}=${urls.join()}, ` +
-          'as --name and --initial-advertise-peer-urls say',
+          'which --name and --initial-advertise-peer-urls require',
       );
     }
     const { restoreBackup } = await backups();
@@ -185,8 +182,8 @@ const restore = defineCommand({
 const cancelRestore = defineCommand({
   usage: 'snapshot cancel-restore',
   description:
-    'Ends a restore into the running cluster whose command hangs, so that writes go on. ' +
-    'The data stay as they are, unless the last step of the restore comes first.',
+    'Cancels a `snapshot restore` that hangs, so that the cluster accepts writes again. ' +
+    'The data is unchanged, unless the restore completes before it is cancelled.',
   examples: ['raftkv snapshot cancel-restore'],
   async run({ globals }) {
     const { cancelRunning } = await import('./snapshot-restore.js');

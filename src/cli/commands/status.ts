@@ -5,8 +5,7 @@ import { EtcdError } from '../../rpc/status.js';
 import { type MemberView, viewCluster } from '../cluster-view.js';
 import { defineCommand } from '../command.js';
 import { ExitCode } from '../failure.js';
-import { alignedText, humanBytes, jsonLine } from '../print.js';
-import { writeOut } from '../stdio.js';
+import { alignedLines, humanBytes, writeResult } from '../output.js';
 
 /** The exit code for each severity of the summary. A critical summary exits as unhealthy. */
 const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
@@ -14,10 +13,10 @@ const EXIT_CODES: Readonly<Record<string, ExitCode>> = {
   error: ExitCode.degraded,
 };
 
-type Row = ReturnType<typeof rowOf>;
+type Row = ReturnType<typeof toRow>;
 
 /** @param furthest the highest applied index of all members */
-function rowOf(view: MemberView, furthest: number) {
+function toRow(view: MemberView, furthest: number) {
   const { id, endpoint, status, error, isLearner, phase, voteChange, isUnhealthy, zone } = view;
   const role = status?.leaderId === id ? 'leader' : isLearner ? 'learner' : 'follower';
   return {
@@ -48,12 +47,33 @@ function rowOf(view: MemberView, furthest: number) {
 /** For example `learner (joining)` or `unreachable (learner, stopped)`. */
 function roleText({ role, isLearner, phase, voteChange, isUnhealthy }: Row): string {
   const notes = [
-    ...(role === 'unreachable' && isLearner ? ['learner'] : []),
-    ...(phase === '' || phase === 'running' ? [] : [phase]),
-    ...(voteChange === '' ? [] : [`${voteChange} its vote`]),
-    ...(isUnhealthy && role !== 'unreachable' ? ['unhealthy'] : []),
-  ];
+    role === 'unreachable' && isLearner && 'learner',
+    phase !== 'running' && phase,
+    voteChange && `${voteChange} its vote`,
+    role !== 'unreachable' && isUnhealthy && 'unhealthy',
+  ].filter(Boolean);
   return notes.length === 0 ? role : `${role} (${notes.join(', ')})`;
+}
+
+const HEAD = [
+  'MEMBER',
+  'ID',
+  'ENDPOINT',
+  'ZONE',
+  'ROLE',
+  'TERM',
+  'INDEX',
+  'LAG',
+  'DB SIZE',
+  'VERSION',
+];
+
+function toCells(row: Row): string[] {
+  const { member, id, endpoint, zone, role, term, index, lag, dbSizeBytes, version, error } = row;
+  const values = [term, index, lag, humanBytes(dbSizeBytes)].map((value) =>
+    role === 'unreachable' ? '-' : String(value),
+  );
+  return [member, id, endpoint, zone || '-', roleText(row), ...values, version || error];
 }
 
 export const status = defineCommand({
@@ -61,51 +81,26 @@ export const status = defineCommand({
   description:
     'Shows the members of the cluster, how many failures it tolerates, ' +
     'whether it survives the loss of each zone, and the age of its last good backup. ' +
-    'One endpoint is sufficient. ' +
-    'Exit code 6 when the cluster is degraded, 5 when it cannot commit or rejects writes.',
+    'One endpoint is sufficient. Exits with code 6 if the cluster is degraded, ' +
+    'and with 5 if it cannot commit or rejects writes.',
   examples: ['raftkv status', 'raftkv status -w json'],
   async run({ globals }) {
     const { members: views, wantedVoters, verdict } = await viewCluster(globals);
     const { serves, state, tolerance, zones, summary } = verdict;
     const furthest = Math.max(...views.map(({ status }) => status?.appliedIndex ?? 0));
-    const ifZoned = (cell: string) => (views.some(({ zone }) => zone !== '') ? [cell] : []);
-    const rows = views.map((view) => rowOf(view, furthest));
-    const cells = rows.map((row) => {
-      const { member, id, endpoint, role, term, index, lag, dbSizeBytes, version, error } = row;
-      const values =
-        role === 'unreachable'
-          ? ['-', '-', '-', '-']
-          : [term, index, lag, humanBytes(dbSizeBytes)].map(String);
-      return [
-        member,
-        id,
-        endpoint,
-        ...ifZoned(row.zone || '-'),
-        roleText(row),
-        ...values,
-        version || error,
-      ];
-    });
-    const head = [
-      'MEMBER',
-      'ID',
-      'ENDPOINT',
-      ...ifZoned('ZONE'),
-      'ROLE',
-      'TERM',
-      'INDEX',
-      'LAG',
-      'DB SIZE',
-      'VERSION',
-    ];
+    const rows = views.map((view) => toRow(view, furthest));
+    const hasZones = rows.some(({ zone }) => zone !== '');
+    const table = [HEAD, ...rows.map(toCells)].map((cells) =>
+      hasZones ? cells : cells.toSpliced(HEAD.indexOf('ZONE'), 1),
+    );
     const findings = [summary, ...verdict.findings].map((one) => ({
       ...one,
       memberIds: one.memberIds.map(formatId),
     }));
-    await writeOut(
-      globals.format === 'json'
-        ? jsonLine({ serves, members: rows, state, tolerance, wantedVoters, zones, findings })
-        : [alignedText([head, ...cells]), ...findings.map((one) => `${findingText(one)}\n`)],
+    await writeResult(
+      globals,
+      { serves, members: rows, state, tolerance, wantedVoters, zones, findings },
+      [...alignedLines(table), ...findings.map((one) => `${findingText(one)}\n`)],
     );
     return EXIT_CODES[summary.severity] ?? ExitCode.unhealthy;
   },

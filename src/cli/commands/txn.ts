@@ -6,34 +6,28 @@ import {
   KVService,
   type RequestOp,
   type ResponseOp,
-  type TxnRequest,
 } from '../../rpc/generated/etcdserverpb.js';
 import type { Input } from '../../rpc/message.js';
 import type { Globals } from '../command.js';
 import { request } from '../connect.js';
 import { ExitCode, Failure } from '../failure.js';
-import { type Flags, readFlags, toggle } from '../flags.js';
+import { type Flags, parseLeaseId, readFlags, toggle } from '../flags.js';
+import { linesOfStdin } from '../input.js';
+import { note, type Output } from '../output.js';
 import { parseCommandLine } from '../parse.js';
-import type { Output } from '../print.js';
-import { linesOfStdin, note } from '../stdio.js';
-import { leaseOf } from '../values.js';
 import {
   delFlags,
   delRequest,
+  formatDel,
+  formatPut,
   getFlags,
   getRequest,
   keyLines,
-  printDel,
-  printPut,
-  putFields,
   putFlags,
+  putRequest,
 } from './keys.js';
 
-const SECTIONS = [
-  'compares:',
-  'success requests (get, put, del):',
-  'failure requests (get, put, del):',
-];
+const invalidInput = (message: string) => new Failure(ExitCode.invalidInput, message);
 
 export const txn = request({
   usage: 'txn',
@@ -42,58 +36,52 @@ export const txn = request({
     'each terminated by an empty line: compares, requests to ' +
     'execute if all compares succeed, and requests to execute otherwise. ' +
     'A compare is a line such as mod("key") > "0", with create, mod, ' +
-    'version, value or lease, and =, !=, < or >. Texts in double quotes have the escapes of JSON.',
+    'version, value or lease, and =, !=, < or >. Double-quoted strings use JSON escapes.',
   flags: { interactive: { ...toggle('prompt for each list'), alias: 'i' } },
   examples: [
     `printf 'version("lock") = "0"\\n\\nput lock me\\n\\nget lock\\n\\n' | raftkv txn  # ` +
       'creates lock, or shows its owner',
   ],
   method: KVService.Txn,
-  async request(call) {
-    const sections: string[][] = [[]];
-    const prompt = (): void => {
-      if (call.flags.interactive) note(SECTIONS[sections.length - 1] ?? '');
+  async request({ flags }) {
+    const lines = linesOfStdin();
+    const readList = async (prompt: string) => {
+      if (flags.interactive) note(prompt);
+      const list: string[] = [];
+      for (;;) {
+        const { done, value } = await lines.next();
+        if (done) throw invalidInput('EOF: each of the three lists must end with an empty line');
+        if (value.trim() === '') return list;
+        list.push(value.trim());
+      }
     };
-    prompt();
-    for await (const line of linesOfStdin()) {
-      if (line.trim() !== '') sections.at(-1)?.push(line.trim());
-      else if (sections.push([]) > SECTIONS.length) return readTxn(sections);
-      else prompt();
-    }
-    throw new Failure(
-      ExitCode.invalidInput,
-      'EOF: the three lists of a transaction each end with an empty line',
-    );
+    const compares = await readList('compares:');
+    const success = await readList('success requests (get, put, del):');
+    const failure = await readList('failure requests (get, put, del):');
+    await lines.return();
+    return {
+      compare: compares.map(readCompare),
+      success: await Promise.all(success.map(readOperation)),
+      failure: await Promise.all(failure.map(readOperation)),
+    };
   },
   simple: (response, { globals }) => [
     response.succeeded ? 'SUCCESS\n' : 'FAILURE\n',
-    ...response.responses.flatMap((one) => ['\n', ...printOperation(one, globals)]),
+    ...response.responses.flatMap((one) => ['\n', ...formatOperation(one, globals)]),
   ],
 });
 
-function printOperation({ response }: ResponseOp, globals: Globals): Output {
+function formatOperation({ response }: ResponseOp, globals: Globals): Output {
   switch (response?.case) {
     case 'responseRange':
       return keyLines(response.value.kvs, globals);
     case 'responsePut':
-      return printPut(response.value.prevKv, globals);
+      return formatPut(response.value, globals);
     case 'responseDeleteRange':
-      return printDel(response.value.deleted, response.value.prevKvs, globals);
+      return formatDel(response.value, globals);
     default:
       return [];
   }
-}
-
-/** @throws Failure */
-async function readTxn([compares = [], success = [], failure = []]: string[][]): Promise<
-  Input<TxnRequest>
-> {
-  const operations = (lines: string[]) => Promise.all(lines.map(readOperation));
-  return {
-    compare: compares.map(readCompare),
-    success: await operations(success),
-    failure: await operations(failure),
-  };
 }
 
 /** Parses a line in the same way as the command of the same name. */
@@ -110,26 +98,20 @@ async function readOperation(line: string): Promise<Input<RequestOp>> {
     if (name === 'del') {
       return { request: { case: 'requestDeleteRange', value: delRequest(read(delFlags)) } };
     }
-    const none = () => Promise.resolve(Buffer.alloc(0));
     if (name === 'put') {
-      return { request: { case: 'requestPut', value: await putFields(read(putFlags), none) } };
+      return { request: { case: 'requestPut', value: await putRequest(read(putFlags)) } };
     }
   }
-  throw new Failure(
-    ExitCode.invalidInput,
-    `invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`,
-  );
+  throw invalidInput(`invalid txn request: ${line} (expected get KEY, put KEY VALUE or del KEY)`);
 }
 
-/**
- * The targets of a compare, with their short and long names and the request field for the value.
- */
+/** The targets of a compare, with their names and the request field for the value. */
 const TARGETS = [
-  { names: ['c', 'create'], target: Target.CREATE, field: 'createRevision' },
-  { names: ['m', 'mod'], target: Target.MOD, field: 'modRevision' },
-  { names: ['ver', 'version'], target: Target.VERSION, field: 'version' },
-  { names: ['val', 'value'], target: Target.VALUE, field: 'value' },
-  { names: ['l', 'lease'], target: Target.LEASE, field: 'lease' },
+  { names: /^(c|create)$/, target: Target.CREATE, field: 'createRevision' },
+  { names: /^(m|mod)$/, target: Target.MOD, field: 'modRevision' },
+  { names: /^(ver|version)$/, target: Target.VERSION, field: 'version' },
+  { names: /^(val|value)$/, target: Target.VALUE, field: 'value' },
+  { names: /^(l|lease)$/, target: Target.LEASE, field: 'lease' },
 ] as const;
 const RESULTS = new Map([
   ['=', Result.EQUAL],
@@ -142,18 +124,15 @@ const COMPARE = /^([a-z]+)\(\s*("(?:[^"\\]|\\.)*")\s*\)\s*(!=|=|<|>)\s*("(?:[^"\
 /** Parses a compare such as `mod("key") > "0"`. @throws Failure */
 function readCompare(line: string): Input<Compare> {
   const [, name = '', key = '', relation = '', quoted = ''] = COMPARE.exec(line) ?? [];
-  const known = TARGETS.find(({ names }) => (names as readonly string[]).includes(name));
+  const known = TARGETS.find(({ names }) => names.test(name));
   const text = unquote(quoted);
   const isNumber = known?.field !== 'value' && known?.field !== 'lease';
   if (known === undefined || (isNumber && !/^\d{1,15}$/.test(text))) {
-    throw new Failure(
-      ExitCode.invalidInput,
-      `malformed comparison: ${line} (expected a line such as mod("key") > "0")`,
-    );
+    throw invalidInput(`malformed comparison: ${line} (expected a line such as mod("key") > "0")`);
   }
   const { target, field } = known;
   const value =
-    field === 'value' ? Buffer.from(text) : field === 'lease' ? leaseOf(text) : Number(text);
+    field === 'value' ? Buffer.from(text) : field === 'lease' ? parseLeaseId(text) : Number(text);
   return {
     key: keyOf(unquote(key)),
     target,
@@ -168,9 +147,8 @@ function unquote(word: string): string {
   try {
     return JSON.parse(word) as string;
   } catch {
-    throw new Failure(
-      ExitCode.invalidInput,
-      `${word}: expected a text with the escapes of JSON; use etcdctl for binary keys and values`,
+    throw invalidInput(
+      `${word}: expected a string with JSON escapes; use etcdctl for binary keys and values`,
     );
   }
 }

@@ -5,14 +5,12 @@ import { Event } from '../../rpc/generated/mvccpb.js';
 import { defineCommand, type Globals } from '../command.js';
 import { withLongRunningClient } from '../connect.js';
 import { badArguments, commandError, ExitCode, Failure } from '../failure.js';
-import { integer, toggle } from '../flags.js';
-import { fieldLines, jsonLine, type Output, plainMessage, quote } from '../print.js';
-import { startProgram } from '../processes.js';
-import { writeOut } from '../stdio.js';
-import { rangeFields } from '../values.js';
+import { integer, rangeFields, toggle } from '../flags.js';
+import { fieldLines, jsonLine, type Output, plainMessage, quote, writeOut } from '../output.js';
+import { startProgram, waitForExit } from '../processes.js';
 import { keyLines } from './keys.js';
 
-function print({ header, events }: WatchResponse, globals: Globals): Output {
+function formatEvents({ header, events }: WatchResponse, globals: Globals): Output {
   const { format, hex } = globals;
   const messages = events.map(({ type, kv, prevKv }) => ({
     type: type === 'put' ? 0 : 1,
@@ -56,7 +54,7 @@ async function runForEach(
       ETCD_WATCH_KEY: quote(kv.key),
       ETCD_WATCH_VALUE: quote(kv.value),
     };
-    const code = await startProgram(command, environment, 'ignore').ended;
+    const code = await waitForExit(startProgram(command, environment, 'ignore'));
     if (code !== 0) {
       throw commandError(`command ${command.join(' ')} ended with exit code ${code}`);
     }
@@ -86,8 +84,7 @@ export const watch = defineCommand({
     'raftkv watch --rev 7 --prev-kv greeting  # from revision 7 on, with previous values',
     'raftkv watch config -- sh -c \'echo "$ETCD_WATCH_VALUE"\'  # runs a command for each event',
   ],
-  async run(call) {
-    const { args, dashed } = call;
+  async run({ args, dashed, flags, globals }) {
     const command = dashed ?? [];
     const [key = fromEnvironment('KEY'), end = fromEnvironment('RANGE_END'), ...more] = args.slice(
       0,
@@ -98,18 +95,18 @@ export const watch = defineCommand({
         'watch takes a key, an optional range_end, and an optional command after --',
       );
     }
-    const range = rangeFields(call.flags, end === undefined ? [key] : [key, end]);
+    const range = rangeFields(flags, end === undefined ? [key] : [key, end]);
     const from = Buffer.from(range.key || '\0', 'latin1');
     const options = {
       rangeEnd: Buffer.from(range.rangeEnd, 'latin1'),
-      startRevision: call.flags.rev,
-      prevKv: call.flags['prev-kv'],
-      progressNotify: call.flags['progress-notify'],
+      startRevision: flags.rev,
+      prevKv: flags['prev-kv'],
+      progressNotify: flags['progress-notify'],
     };
     try {
-      await withLongRunningClient(call.globals, async (client) => {
+      await withLongRunningClient(globals, async (client) => {
         for await (const response of client.watch(from, options)) {
-          if (!(await writeOut(print(response, call.globals)))) return;
+          if (!(await writeOut(formatEvents(response, globals)))) return;
           if (command.length > 0) await runForEach(response, command);
         }
       });

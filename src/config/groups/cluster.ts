@@ -1,11 +1,11 @@
 import {
   boolean,
+  type Definitions,
   file,
   initialCluster,
   list,
   milliseconds,
   oneOf,
-  option,
   text,
   UINT32,
   urls,
@@ -15,204 +15,181 @@ import {
 } from '../option.js';
 
 export const member = {
-  name: option({
-    flag: 'name',
+  name: {
     kind: text,
     defaultText: 'default',
     help: 'Name of this member. Must be one of the names in --initial-cluster.',
-  }),
-  zone: option({
-    flag: 'zone',
+  },
+  zone: {
     kind: zoneName,
     help:
-      'Zone, rack or machine whose members may fail together. A self-managed cluster spreads ' +
-      'its voters over the zones. Default: the host of the advertised peer URL.',
-  }),
-  dataDir: option({
-    flag: 'data-dir',
+      'Failure domain of this member, such as a zone, rack or machine. A self-managed cluster ' +
+      'spreads its voters over the zones. Default: the host of the advertised peer URL.',
+  },
+  dataDir: {
     kind: text,
     defaultText: null,
     help: 'Path to the data directory. Use a local disk with fast fsync. Default: <name>.raftkv.',
-  }),
-  walDir: option({
-    flag: 'wal-dir',
+  },
+  walDir: {
     kind: file,
     help: 'Path to a separate directory for the Raft log, on a faster disk.',
-  }),
-  listenPeerUrls: option({
-    flag: 'listen-peer-urls',
+  },
+  listenPeerUrls: {
     kind: urls,
     defaultText: 'http://localhost:2380',
     help: 'URLs to listen on for peer traffic, such as http://0.0.0.0:2380 for IPv4 and IPv6.',
-  }),
-  listenClientUrls: option({
-    flag: 'listen-client-urls',
+  },
+  listenClientUrls: {
     kind: urls,
     defaultText: 'http://localhost:2379',
     help:
       'URLs to listen on for client traffic, such as http://0.0.0.0:2379. ' +
       'Port 0 selects a free port.',
-  }),
-};
+  },
+} satisfies Definitions;
 
 export const cluster = {
-  initialAdvertisePeerUrls: option({
-    flag: 'initial-advertise-peer-urls',
+  initialAdvertisePeerUrls: {
     kind: urls,
     defaultText: null,
     help:
-      'Peer URLs of this member for the other members. Must equal its entries in ' +
-      '--initial-cluster. Default: --listen-peer-urls, localhost for a wildcard.',
-  }),
-  advertiseClientUrls: option({
-    flag: 'advertise-client-urls',
+      'Peer URLs at which the other members reach this member. Must equal its entries in ' +
+      '--initial-cluster. Default: --listen-peer-urls, with localhost in place of a wildcard.',
+  },
+  advertiseClientUrls: {
     kind: urls,
     defaultText: null,
     help:
-      'Client URLs of this member in the member list. Default: --listen-client-urls, ' +
-      'localhost for a wildcard.',
-  }),
-  initialCluster: option({
-    flag: 'initial-cluster',
+      'Client URLs of this member in the member list. Default: --listen-client-urls, with ' +
+      'localhost in place of a wildcard.',
+  },
+  initialCluster: {
     kind: initialCluster,
     defaultText: null,
     help:
       'Peer URLs of all members, including this one. A member with data ignores it. Default: ' +
       'only this member.',
-  }),
-  discoverySrv: option({
-    flag: 'discovery-srv',
+  },
+  discoverySrv: {
     kind: text,
     help:
       'DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the ' +
       'members, instead of --initial-cluster.',
-  }),
-  discoverySrvName: option({
-    flag: 'discovery-srv-name',
+  },
+  discoverySrvName: {
     kind: text,
     help:
-      'Suffix of the SRV service names, if one domain has several clusters: ' +
-      '_etcd-server-NAME._tcp.',
-  }),
-  initialClusterState: option({
-    flag: 'initial-cluster-state',
+      'Suffix of the SRV service names, as in _etcd-server-NAME._tcp. Use it if one domain has ' +
+      'several clusters.',
+  },
+  initialClusterState: {
     kind: oneOf('new', 'existing'),
     defaultText: 'new',
     help:
       '"new" to create a cluster, "existing" to join one after `member add`. ' +
       'A member with data ignores it.',
-  }),
-  forceNewCluster: option({
-    flag: 'force-new-cluster',
+  },
+  forceNewCluster: {
     kind: boolean,
     help:
-      'Start a new cluster with this member only and its current data, for a single start. ' +
-      'Like `raftkv repair`, for a member that does not run.',
-  }),
-  initialClusterToken: option({
-    flag: 'initial-cluster-token',
+      'Start a new cluster that has only this member and its current data. Set it for one start ' +
+      'only. It does what `raftkv repair` does, for a member that is not running.',
+  },
+  initialClusterToken: {
     kind: text,
     defaultText: 'etcd-cluster',
     help:
-      'Cluster and member IDs are derived from it, ' +
-      'so that clusters with equal URLs stay distinct.',
-  }),
-  strictReconfigCheck: option({
-    flag: 'strict-reconfig-check',
+      'Token from which the cluster and member IDs are derived, so that clusters with the same ' +
+      'URLs stay distinct.',
+  },
+  strictReconfigCheck: {
     kind: boolean,
     defaultText: 'true',
     help: 'Reject membership changes that could cause a loss of quorum.',
-  }),
-  maxLearners: option({
-    flag: 'max-learners',
+  },
+  maxLearners: {
     kind: wholeNumber(0, 1000),
     defaultText: '1',
     help: 'Maximum number of learners in the cluster. Must be the same on all members.',
-  }),
-};
+  },
+} satisfies Definitions;
 
 export const selfManagement = {
-  join: option({
-    flag: 'join',
+  join: {
     kind: list,
     help:
-      'Peer addresses of the replicas as host:port, instead of --initial-cluster. ' +
-      'All addresses of a name count. The replicas bootstrap or join a cluster, which manages ' +
-      'its members itself. Name and peer URLs are then derived, unless given. ' +
+      'Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses ' +
+      'that a name resolves to are used. The replicas bootstrap or join a cluster that manages ' +
+      'its own membership. The name and the peer URLs are then derived, unless they are given. ' +
       'Needs --peer-secret-file or peer certificates, except on loopback.',
-  }),
-  voters: option({
-    flag: 'voters',
+  },
+  voters: {
     kind: voterCount,
     defaultText: '3',
     help:
-      'Odd number of members that vote. All further ones are learners. A new cluster needs this ' +
-      'many replicas. An existing one adopts a new value when all its members have it.',
-  }),
-  allowBootstrap: option({
-    flag: 'allow-bootstrap',
+      'Number of voting members, which must be odd. All further members are learners. A new ' +
+      'cluster needs this many replicas. An existing cluster adopts a new value when all its ' +
+      'members are configured with it.',
+  },
+  allowBootstrap: {
     kind: boolean,
     defaultText: 'true',
     help:
       'Bootstrap a cluster if no replica has one. Turn it off after the first start, ' +
       'so that a lost cluster is not replaced by an empty one.',
-  }),
-  lostCluster: option({
-    flag: 'lost-cluster',
+  },
+  lostCluster: {
     kind: list,
     help:
       'IDs of clusters that are permanently lost. Replicas that have seen one of them may then ' +
-      'bootstrap a new one. It is enough to give it to one replica, and it can stay.',
-  }),
-  leaveOnStop: option({
-    flag: 'leave-on-stop',
+      'bootstrap a new cluster. Setting it on one replica is enough, and it is safe to leave it ' +
+      'set.',
+  },
+  leaveOnStop: {
     kind: boolean,
-    help: 'Leave the cluster when stopping. For a temporary data directory.',
-  }),
-};
+    help: 'Leave the cluster when the member stops. Use it with a temporary data directory.',
+  },
+} satisfies Definitions;
 
 export const consensus = {
-  heartbeatIntervalMs: option({
-    flag: 'heartbeat-interval',
+  heartbeatIntervalMs: {
     kind: milliseconds(10, 10_000),
     defaultText: '100',
     help:
-      'Time between heartbeats of the leader. Across data centers: ' +
-      'about the round-trip time between members.',
-  }),
-  electionTimeoutMs: option({
-    flag: 'election-timeout',
+      "Time between the leader's heartbeats. Across data centers, set it to about the round-trip " +
+      'time between members.',
+  },
+  electionTimeoutMs: {
     kind: milliseconds(50, 50_000),
     defaultText: '1000',
     help:
-      'Time without a heartbeat after which a follower starts an election: ' +
-      'about 10 times --heartbeat-interval, the same on all members.',
-  }),
-  preVote: option({
-    flag: 'pre-vote',
+      'Time without a heartbeat after which a follower starts an election. Set it to about 10 ' +
+      'times --heartbeat-interval, and to the same value on all members.',
+  },
+  preVote: {
     kind: boolean,
     defaultText: 'true',
     help:
       'Run a pre-vote before an election, ' +
       'so that a member that rejoins does not disturb a healthy leader.',
-  }),
-  snapshotCount: option({
-    flag: 'snapshot-count',
+  },
+  snapshotCount: {
     kind: wholeNumber(1, UINT32),
     defaultText: '10000',
     help:
-      'Number of applied entries after which the log is truncated; fewer if they are large. ' +
-      'Lower values need less memory.',
-  }),
-  snapshotCatchupEntries: option({
-    flag: 'snapshot-catchup-entries',
+      'Number of applied entries after which the log is truncated. Large entries cause an ' +
+      'earlier truncation. Lower values need less memory.',
+  },
+  snapshotCatchupEntries: {
     kind: wholeNumber(0, UINT32),
     defaultText: '5000',
     help: 'Number of applied entries to keep in memory for a follower that is down.',
-  }),
-  unsafeNoFsync: option({
-    flag: 'unsafe-no-fsync',
+  },
+  unsafeNoFsync: {
     kind: boolean,
-    help: 'Disable fsync, for tests: a crash of the machine loses acknowledged writes and votes.',
-  }),
-};
+    help:
+      'Disable fsync. Use it only for tests, because a crash of the machine then loses ' +
+      'acknowledged writes and votes.',
+  },
+} satisfies Definitions;

@@ -1,206 +1,190 @@
 import { authToken } from '../auth-token.js';
-import { boolean, cipherSuites, file, list, oneOf, option, wholeNumber } from '../option.js';
+import {
+  boolean,
+  cipherSuites,
+  type Definitions,
+  file,
+  list,
+  oneOf,
+  wholeNumber,
+} from '../option.js';
 
 export const security = {
-  tlsDir: option({
-    flag: 'tls-dir',
+  tlsDir: {
     kind: file,
     help:
-      'Path to a folder with tls.crt, tls.key and ca.crt, as `raftkv certs` creates it. ' +
-      'Enables TLS on both ports, and requires certificates of members and, unless ' +
-      '--client-cert-auth is false, of clients. The other options override it.',
-  }),
-  certFile: option({
-    flag: 'cert-file',
+      'Path to a folder with tls.crt, tls.key and ca.crt, as created by `raftkv certs`. Enables ' +
+      'TLS on both ports. Members then need a certificate, and so do clients unless ' +
+      '--client-cert-auth is false. The other TLS options override it.',
+  },
+  certFile: {
     kind: file,
     help:
       'Path to the TLS certificate for clients (PEM), ' +
       'followed by its intermediate certificates. Reloaded when it changes.',
-  }),
-  keyFile: option({
-    flag: 'key-file',
+  },
+  keyFile: {
     kind: file,
     help: 'Path to the private key of --cert-file (PEM, without a passphrase).',
-  }),
-  clientCertAuth: option({
-    flag: 'client-cert-auth',
+  },
+  clientCertAuth: {
     kind: boolean,
     help:
       'Require client certificates signed by --trusted-ca-file. The common name is the user, ' +
       'unless the client sends a token.',
-  }),
-  trustedCaFile: option({
-    flag: 'trusted-ca-file',
+  },
+  trustedCaFile: {
     kind: file,
-    help: 'Path to the CA certificates that verify client certificates. Clients then need one.',
-  }),
-  clientCrlFile: option({
-    flag: 'client-crl-file',
+    help:
+      'Path to the CA certificates that verify client certificates. If this is set, clients need ' +
+      'a certificate.',
+  },
+  clientCrlFile: {
     kind: file,
     help: 'Path to the certificate revocation list for client certificates (PEM or DER).',
-  }),
-  clientCertAllowedHostname: option({
-    flag: 'client-cert-allowed-hostname',
+  },
+  clientCertAllowedHostname: {
     kind: list,
-    help: 'Host names of which a client certificate must match at least one.',
-  }),
-  autoTls: option({
-    flag: 'auto-tls',
+    help: 'Allowed host names. A client certificate must match at least one of them.',
+  },
+  autoTls: {
     kind: boolean,
     help:
-      'Generate a self-signed certificate for clients on the first start. ' +
-      'They cannot verify the server.',
-  }),
-  clientCertFile: option({
-    flag: 'client-cert-file',
+      'Generate a self-signed certificate for the client port on the first start. Clients cannot ' +
+      'verify it.',
+  },
+  clientCertFile: {
     kind: file,
     help:
       "Path to the certificate with which the health check connects to this member's client " +
       'port, if it differs from --cert-file.',
-  }),
-  clientKeyFile: option({
-    flag: 'client-key-file',
+  },
+  clientKeyFile: {
     kind: file,
     help: 'Path to the private key of --client-cert-file.',
-  }),
-  peerCertFile: option({
-    flag: 'peer-cert-file',
+  },
+  peerCertFile: {
     kind: file,
     help: 'Path to the TLS certificate for peer traffic, used as server and as client.',
-  }),
-  peerKeyFile: option({
-    flag: 'peer-key-file',
+  },
+  peerKeyFile: {
     kind: file,
     help: 'Path to the private key of --peer-cert-file.',
-  }),
-  peerClientCertAuth: option({
-    flag: 'peer-client-cert-auth',
+  },
+  peerClientCertAuth: {
     kind: boolean,
-    help: 'Require peer certificates signed by --peer-trusted-ca-file. Always in production.',
-  }),
-  peerTrustedCaFile: option({
-    flag: 'peer-trusted-ca-file',
+    help:
+      'Require peer certificates signed by --peer-trusted-ca-file. Always set it in production ' +
+      'if peers use certificates.',
+  },
+  peerTrustedCaFile: {
     kind: file,
-    help: 'Path to the CA certificates that verify peer certificates. Peers then need one.',
-  }),
-  peerCrlFile: option({
-    flag: 'peer-crl-file',
+    help:
+      'Path to the CA certificates that verify peer certificates. If this is set, peers need a ' +
+      'certificate.',
+  },
+  peerCrlFile: {
     kind: file,
     help: 'Path to the certificate revocation list for peer certificates (PEM or DER).',
-  }),
-  peerCertAllowedCn: option({
-    flag: 'peer-cert-allowed-cn',
+  },
+  peerCertAllowedCn: {
     kind: list,
     help:
-      'Common names of which a peer certificate must have one. ' +
-      'Then it need not name the host of its member.',
-  }),
-  peerCertAllowedHostname: option({
-    flag: 'peer-cert-allowed-hostname',
+      'Allowed common names. A peer certificate must have one of them, and then does not need to ' +
+      "name its member's host.",
+  },
+  peerCertAllowedHostname: {
     kind: list,
     help:
-      'Host names of which a peer certificate must match one. ' +
-      'Then it need not name the host of its member.',
-  }),
-  peerSkipClientSanVerification: option({
-    flag: 'peer-skip-client-san-verification',
+      'Allowed host names. A peer certificate must match one of them, and then does not need to ' +
+      "name its member's host.",
+  },
+  peerSkipClientSanVerification: {
     kind: boolean,
     help:
       'Do not check the address of a connecting peer against the host names in its ' +
       'certificate.',
-  }),
-  peerAutoTls: option({
-    flag: 'peer-auto-tls',
+  },
+  peerAutoTls: {
     kind: boolean,
     help:
-      'Generate a self-signed certificate for peers on the first start. ' +
-      'It authenticates nobody, and --peer-secret-file needs none.',
-  }),
-  peerClientCertFile: option({
-    flag: 'peer-client-cert-file',
+      'Generate a self-signed certificate for the peer port on the first start. It encrypts the ' +
+      'traffic but does not authenticate peers. It is not needed with --peer-secret-file.',
+  },
+  peerClientCertFile: {
     kind: file,
     help: 'Path to the certificate for connecting to peers, if it differs from --peer-cert-file.',
-  }),
-  peerClientKeyFile: option({
-    flag: 'peer-client-key-file',
+  },
+  peerClientKeyFile: {
     kind: file,
     help: 'Path to the private key of --peer-client-cert-file.',
-  }),
-  peerSecretFile: option({
-    flag: 'peer-secret-file',
+  },
+  peerSecretFile: {
     kind: file,
     help:
-      'Path to a secret that all members share to authenticate and encrypt their traffic: ' +
-      '`openssl rand -hex 32`. A second line can have another one. Changes need no restart.',
-  }),
-  peerSecretOptional: option({
-    flag: 'peer-secret-optional',
+      'Path to a secret that all members share to authenticate and encrypt their traffic. Create ' +
+      'it with `openssl rand -hex 32`. A second line can hold another secret while you rotate ' +
+      'it. Changes need no restart.',
+  },
+  peerSecretOptional: {
     kind: boolean,
     help:
       'Also connect to members without a secret, ' +
       'while --peer-secret-file is introduced in a running cluster.',
-  }),
-  selfSignedCertValidity: option({
-    flag: 'self-signed-cert-validity',
+  },
+  selfSignedCertValidity: {
     kind: wholeNumber(1, 100),
     defaultText: '1',
     help:
-      'Validity in years of the certificates that --auto-tls and --peer-auto-tls generate. ' +
-      'They are renewed only at a start.',
-  }),
-  cipherSuites: option({
-    flag: 'cipher-suites',
+      'Validity in years of the certificates that --auto-tls and --peer-auto-tls generate. They ' +
+      'are renewed only when the member starts.',
+  },
+  cipherSuites: {
     kind: cipherSuites,
-    help: 'Cipher suites below TLS 1.3, by their Go names. Empty: the defaults of Node.js.',
-  }),
-  tlsMinVersion: option({
-    flag: 'tls-min-version',
+    help: 'Cipher suites for TLS 1.2, by their Go names. Empty: the Node.js defaults.',
+  },
+  tlsMinVersion: {
     kind: oneOf('TLS1.2', 'TLS1.3'),
     defaultText: 'TLS1.2',
     help: 'Minimum TLS version.',
-  }),
-  tlsMaxVersion: option({
-    flag: 'tls-max-version',
+  },
+  tlsMaxVersion: {
     kind: oneOf('', 'TLS1.2', 'TLS1.3'),
     help: 'Maximum TLS version. Empty: the highest supported version.',
-  }),
-};
+  },
+} satisfies Definitions;
 
 export const auth = {
-  initialRootPasswordFile: option({
-    flag: 'initial-root-password-file',
+  initialRootPasswordFile: {
     kind: file,
     help:
-      'Path to a password. If the cluster has never had users, the members create root with it ' +
-      'and enable authentication before they serve clients. If it has users or roles ' +
-      'but no authentication, the member exits. Set it on all members.',
-  }),
-  authToken: option({
-    flag: 'auth-token',
+      'Path to a file with the root password. If the cluster has never had users, the members ' +
+      'create the root user and enable authentication before they serve clients. If it has users ' +
+      'or roles but authentication is disabled, the member exits. Set it on all members.',
+  },
+  authToken: {
     kind: authToken,
     defaultText: 'simple',
     help:
       'Type of authentication tokens, the same on all members: simple, ' +
       'or jwt for signed JSON Web Tokens.',
-  }),
-  authTokenTtlSeconds: option({
-    flag: 'auth-token-ttl',
+  },
+  authTokenTtlSeconds: {
     kind: wholeNumber(1, 86_400),
     defaultText: '300',
     help: 'Time in seconds after which an unused simple token expires.',
-  }),
-  maxLeasesPerUser: option({
-    flag: 'max-leases-per-user',
+  },
+  maxLeasesPerUser: {
     kind: wholeNumber(0, 1_000_000_000),
     defaultText: '10000',
     help:
-      'Maximum number of leases of a user without the role root, while authentication is ' +
-      'enabled. 0 means no limit. Use the same value on all members.',
-  }),
-  passwordCost: option({
+      'Per-user lease limit while authentication is enabled. It does not apply to users with the ' +
+      'root role. 0: no limit. Must be the same on all members.',
+  },
+  passwordCost: {
     flag: 'bcrypt-cost',
     kind: wholeNumber(4, 31),
     defaultText: '10',
-    help: 'Cost of hashing a password with bcrypt: each step doubles it.',
-  }),
-};
+    help: 'Cost of hashing a password with bcrypt. Each increment doubles the time.',
+  },
+} satisfies Definitions;

@@ -1,46 +1,13 @@
+/* Reads lines, confirmations and passwords from stdin. */
 import { createInterface } from 'node:readline';
 import { Writable } from 'node:stream';
 import type { Login } from '../client/types.js';
 import { badArguments, commandError } from './failure.js';
-import type { Output } from './print.js';
-
-/**
- * Ignores the error events of closed pipes, which would end the program. `writeOut` reports the
- * error to its caller.
- */
-export function ignorePipeErrors(): void {
-  process.stdout.on('error', () => undefined);
-  process.stderr.on('error', () => undefined);
-}
-
-/**
- * Writes to stdout and waits until the data is written. Returns false when stdout is closed, as in
- * `raftkv get ... | head -1`.
- * @throws Failure when writing fails, for example on a full disk
- */
-export function writeOut(output: Output): Promise<boolean> {
-  const bytes = Buffer.concat(output.map((piece) => Buffer.from(piece as string)));
-  if (bytes.length === 0) return Promise.resolve(true);
-  return new Promise((resolve, reject) => {
-    process.stdout.write(bytes, (failure) => {
-      if (!failure) resolve(true);
-      else if ((failure as NodeJS.ErrnoException).code === 'EPIPE') resolve(false);
-      else reject(commandError(`cannot write to stdout: ${failure.message}`));
-    });
-  });
-}
-
-/** Writes a line to stderr. */
-export function note(line: string): void {
-  process.stderr.write(`${line}\n`);
-}
+import { note } from './output.js';
 
 /** The lines of stdin. A command that stops reading does not wait for the end of the input. */
 export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, void> {
-  const lines = createInterface({
-    input: process.stdin,
-    ...(output && { output, terminal: true }),
-  });
+  const lines = createInterface({ input: process.stdin, output, terminal: output !== undefined });
   lines.once('SIGINT', () => lines.close());
   try {
     yield* lines;
@@ -79,12 +46,9 @@ async function readPassword(prompt: string): Promise<string> {
 /** Reads a new password, twice on a terminal. */
 export async function readNewPassword(user: string): Promise<string> {
   const first = await readPassword(`Password of ${user}: `);
-  if (
-    !process.stdin.isTTY ||
-    first === (await readPassword(`Type password of ${user} again for confirmation: `))
-  ) {
-    return first;
-  }
+  if (!process.stdin.isTTY) return first;
+  const second = await readPassword(`Type password of ${user} again for confirmation: `);
+  if (first === second) return first;
   throw badArguments('given passwords are different');
 }
 
@@ -94,6 +58,12 @@ export async function readLogin(user: string, password: string): Promise<Login |
   // In the Helm chart, the variable holds the content of `--initial-root-password-file`, which may
   // end with a newline.
   if (password !== '') return { username: user, password: password.replace(/\r?\n$/, '') };
-  const [, username = '', given] = /^([^:]*)(?::([\s\S]*))?$/.exec(user) ?? [];
-  return { username, password: given ?? (await readPassword('Password: ')) };
+  const { name, password: given } = splitUser(user);
+  return { username: name, password: given ?? (await readPassword('Password: ')) };
+}
+
+/** Parses `name` or `name:password`. */
+export function splitUser(text: string) {
+  const [, name = text, password] = /^(.*?):(.*)/s.exec(text) ?? [];
+  return { name, password };
 }

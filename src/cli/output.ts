@@ -1,0 +1,244 @@
+import { formatId } from '../lib/ids.js';
+import type { Field, MessageType } from '../rpc/message.js';
+import type { Globals } from './command.js';
+import { commandError } from './failure.js';
+
+/* Everything that commands print: the formats of etcdctl, messages, and the progress line. */
+
+/** Text, or the bytes of keys and values. */
+export type Output = readonly (string | Buffer)[];
+
+/**
+ * Returns the fields of a message as Go's JSON encoder writes them, with the names from the proto
+ * file and without zero values.
+ */
+export function plainMessage(
+  type: MessageType<unknown>,
+  message: object,
+  hex = false,
+): Record<string, unknown> {
+  const plain: Record<string, unknown> = {};
+  for (const field of type.fields()) {
+    const { name, oneof } = field;
+    const value = fieldValue(field, message);
+    if (!value || (value as Buffer).length === 0) continue;
+    const plainValue = (one: unknown): unknown => {
+      if (field.message !== undefined) return plainMessage(field.message, one as object, hex);
+      if (field.kind === 'bytes') return Buffer.from(one as string, 'latin1');
+      return hex && field.isBig ? formatId(one as bigint) : one;
+    };
+    const converted = Array.isArray(value) ? value.map(plainValue) : plainValue(value);
+    if (oneof === undefined) plain[name] = converted;
+    else plain[capitalized(oneof)] = { [name]: converted };
+  }
+  return plain;
+}
+
+/** A field of a oneof is undefined unless it is the one that is set. */
+function fieldValue({ property, oneof }: Field, message: object): unknown {
+  const values = message as Readonly<Record<string, unknown>>;
+  if (oneof === undefined) return values[property];
+  const union = values[oneof] as { readonly case: string; readonly value: unknown } | undefined;
+  return union?.case === property ? union.value : undefined;
+}
+
+const capitalized = (name: string): string => name.slice(0, 1).toUpperCase() + name.slice(1);
+
+/** A value as one line of JSON. */
+export function jsonLine(value: unknown): Output {
+  return [`${toJson(value)}\n`];
+}
+
+/** JSON with exact 64-bit integers, and bytes as base64. */
+function toJson(value: unknown): string {
+  if (typeof value === 'bigint') return String(value);
+  if (Buffer.isBuffer(value)) return `"${value.toString('base64')}"`;
+  if (Array.isArray(value)) return `[${value.map(toJson).join()}]`;
+  if (typeof value !== 'object' || value === null) return JSON.stringify(value);
+  const members = Object.entries(value).filter(([, inner]) => inner !== undefined);
+  return `{${members.map(([name, inner]) => `${JSON.stringify(name)}:${toJson(inner)}`).join()}}`;
+}
+
+/** A line `"Name" : value` for each field of a message and of the messages in it. */
+export function fieldLines(
+  type: MessageType<unknown>,
+  message: object,
+  hex: boolean,
+  prefix = '',
+): string[] {
+  return type.fields().flatMap((field) => {
+    const { name, isRepeated } = field;
+    const value = fieldValue(field, message);
+    if (value === undefined) return [];
+    const inner = field.message;
+    const values: unknown[] = [value].flat();
+    if (inner !== undefined) {
+      const innerPrefix = name.startsWith('prev') ? 'Prev' : prefix;
+      return values.flatMap((one) => fieldLines(inner, one as object, hex, innerPrefix));
+    }
+    const title = name
+      .split('_')
+      .map(capitalized)
+      .join('')
+      .replace(/Id$/, 'ID')
+      .replace(/^Db/, 'DB');
+    const shown = isRepeated ? title.replace(/s$/, '') : title;
+    return values.map((one) => `"${prefix}${shown}" : ${fieldText(field, one, hex)}\n`);
+  });
+}
+
+function fieldText({ kind, enumType, isBig }: Field, value: unknown, hex: boolean): string {
+  if (kind === 'bytes') return quote(Buffer.from(value as string, 'latin1'));
+  if (kind === 'string') return quote(value as string);
+  if (hex && isBig) return formatId(value as bigint);
+  const names = Object.entries(enumType?.values ?? {});
+  return names.find(([, number]) => number === value)?.[0] ?? String(value);
+}
+
+type Row = readonly string[];
+
+function columnWidths([head = [], ...rows]: readonly Row[]): number[] {
+  return head.map((title, column) =>
+    Math.max(title.length, ...rows.map((row) => row[column]?.length ?? 0)),
+  );
+}
+
+/**
+ * Formats rows for -w simple, or else as a table like etcdctl, with centered headings,
+ * right-aligned cells, and no lines between rows.
+ */
+export function formatRows({ format }: Globals, head: Row, rows: readonly Row[]): Output {
+  if (format !== 'table') return rows.map((row) => `${row.join(', ')}\n`);
+  const widths = columnWidths([head, ...rows]);
+  const rule = (left: string, cross: string, right: string) =>
+    `${left}${widths.map((width) => '─'.repeat(width + 2)).join(cross)}${right}\n`;
+  const line = (cells: Row) =>
+    `│ ${cells.map((cell, column) => cell.padStart(widths[column] ?? 0)).join(' │ ')} │\n`;
+  const titles = head.map((title, column) =>
+    title.padEnd(Math.ceil((title.length + (widths[column] ?? 0)) / 2)),
+  );
+  return [
+    rule('┌', '┬', '┐'),
+    line(titles),
+    rule('├', '┼', '┤'),
+    ...rows.map(line),
+    rule('└', '┴', '┘'),
+  ];
+}
+
+/** Formats rows as lines with aligned columns. */
+export function alignedLines(rows: readonly Row[]): string[] {
+  const widths = columnWidths(rows);
+  return rows.map((row) => {
+    const cells = row.map((cell, column) => cell.padEnd(widths[column] ?? 0));
+    return `${cells.join('  ').trimEnd()}\n`;
+  });
+}
+
+/** Quotes bytes so that Go and shells with `printf %b` can read them. */
+export function quote(value: Buffer | string): string {
+  const text = value.toString();
+  const isText = typeof value === 'string' || value.equals(Buffer.from(text));
+  return isText ? JSON.stringify(text) : `"${hexEscaped(value)}"`;
+}
+
+/** The format of --hex: `\x61\x62` for `ab`. */
+export function hexEscaped(bytes: Buffer): string {
+  return bytes.toString('hex').replaceAll(/../g, '\\x$&');
+}
+
+/** `20 kB` or `1.5 MB`, as in etcdctl. */
+export function humanBytes(bytes: number): string {
+  const exponent = Math.floor((String(Math.floor(bytes)).length - 1) / 3);
+  const value = bytes / 1000 ** exponent;
+  const rounded = exponent > 0 && value < 9.95 ? value.toFixed(1) : Math.round(value);
+  return `${rounded} ${['B', 'kB', 'MB', 'GB', 'TB', 'PB'][exponent]}`;
+}
+
+/**
+ * Ignores the error events of closed pipes, which would end the program. `writeOut` reports the
+ * error to its caller.
+ */
+export function ignorePipeErrors(): void {
+  process.stdout.on('error', () => undefined);
+  process.stderr.on('error', () => undefined);
+}
+
+/**
+ * Writes to stdout and waits until the data is written. Returns false when stdout is closed, as in
+ * `raftkv get ... | head -1`.
+ * @throws Failure when writing fails, for example on a full disk
+ */
+export function writeOut(output: Output): Promise<boolean> {
+  const bytes = Buffer.concat(output.map((piece) => Buffer.from(piece as string)));
+  if (bytes.length === 0) return Promise.resolve(true);
+  return new Promise((resolve, reject) => {
+    process.stdout.write(bytes, (failure) => {
+      if (!failure) resolve(true);
+      else if ((failure as NodeJS.ErrnoException).code === 'EPIPE') resolve(false);
+      else reject(commandError(`cannot write to stdout: ${failure.message}`));
+    });
+  });
+}
+
+/** Writes a line to stdout. */
+export async function writeLine(line: string): Promise<void> {
+  await writeOut([line, '\n']);
+}
+
+/** Writes `json` with -w json, and `text` with any other format. */
+export async function writeResult({ format }: Globals, json: unknown, text: Output): Promise<void> {
+  await writeOut(format === 'json' ? jsonLine(json) : text);
+}
+
+/** Writes a line to stderr. */
+export function note(line: string): void {
+  process.stderr.write(`${line}\n`);
+}
+
+const REDRAW_MS = 200;
+/** Moves the cursor to the beginning of the line, and erases the line. */
+const ERASE = '\r\x1b[K';
+
+/** Nested work does not get its own progress line. */
+let isShown = false;
+
+/**
+ * Runs `work`. If stderr is a terminal, it shows one line meanwhile, such as
+ * `Saving: 12 MB of 48 MB (25%), 3 s`, and erases it at the end. `work` must not print anything.
+ * It can report how many bytes are done, and how many there are in total if that is known.
+ */
+export async function withProgress<T>(
+  activity: string,
+  work: (report: (doneBytes: number, totalBytes?: number) => void) => Promise<T>,
+): Promise<T> {
+  const { stderr } = process;
+  if (!stderr.isTTY || isShown) return work(() => undefined);
+  isShown = true;
+  const beganMs = performance.now();
+  let amount = '';
+  const draw = (): void => {
+    const line = `${activity}: ${amount}${Math.floor((performance.now() - beganMs) / 1000)} s`;
+    // A line that wraps cannot be erased.
+    stderr.write(ERASE + line.slice(0, (stderr.columns || 80) - 1));
+  };
+  draw();
+  const timer = setInterval(draw, REDRAW_MS);
+  try {
+    return await work((doneBytes, totalBytes) => {
+      const isFirst = amount === '';
+      amount = `${formatAmount(doneBytes, totalBytes)}, `;
+      if (isFirst) draw();
+    });
+  } finally {
+    isShown = false;
+    clearInterval(timer);
+    stderr.write(ERASE);
+  }
+}
+
+function formatAmount(doneBytes: number, totalBytes = 0): string {
+  if (totalBytes === 0) return humanBytes(doneBytes);
+  const percent = Math.min(100, Math.floor((100 * doneBytes) / totalBytes));
+  return `${humanBytes(doneBytes)} of ${humanBytes(totalBytes)} (${percent}%)`;
+}
