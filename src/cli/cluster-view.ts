@@ -33,7 +33,8 @@ export type ClusterReport = Awaited<ReturnType<typeof viewCluster>>;
 
 /**
  * Asks one of the endpoints about all members, because their client URLs may be unreachable from
- * here. The result lists them by name. The members that do not respond to that endpoint are asked directly, to find out why.
+ * here. The members that do not respond to that endpoint are asked directly, to find out why. The
+ * result is sorted by name.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */

@@ -120,8 +120,9 @@ function readKey(path: string, shown: string, signMethod: SignMethod, isPublic =
     return createSecretKey(bytes);
   }
   // Node would accept a private key here and derive the public key from it.
-  if (isPublic && bytes.includes('PRIVATE KEY-----'))
+  if (isPublic && bytes.includes('PRIVATE KEY-----')) {
     throw invalid('is a private key; use priv-key');
+  }
   let key: KeyObject;
   try {
     key = isPublic ? createPublicKey(bytes) : createPrivateKey(bytes);

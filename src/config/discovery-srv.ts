@@ -26,8 +26,9 @@ export async function withDiscovered(
 ): Promise<GatheredOptions> {
   const { given } = gathered;
   if (optionText(given, 'discoverySrv') === '') return gathered;
-  if (await hasData(optionText(given, 'dataDir') || `${optionText(given, 'name')}.raftkv`))
+  if (await hasData(optionText(given, 'dataDir') || `${optionText(given, 'name')}.raftkv`)) {
     return gathered;
+  }
   const members = { place: '--discovery-srv', text: await discoverMembers(given, resolver) };
   return { ...gathered, given: new Map(given).set('initial-cluster', members) };
 }

@@ -51,7 +51,7 @@ export interface IdentifiedMember extends InitialMember {
  * Derives the id of a member as etcd does: the first eight bytes of the SHA-1 hash of its sorted
  * peer URLs and the cluster token. All members compute the same ids from the same flags.
  */
-export function memberIdOf(peerURLs: readonly string[], clusterToken: string): bigint {
+export function deriveMemberId(peerURLs: readonly string[], clusterToken: string): bigint {
   return hashToId(peerURLs.toSorted().join('') + clusterToken);
 }
 
@@ -59,7 +59,7 @@ export function memberIdOf(peerURLs: readonly string[], clusterToken: string): b
  * Derives the cluster id as etcd does: the first eight bytes of the SHA-1 hash of the sorted member
  * ids.
  */
-export function clusterIdOf(memberIds: readonly bigint[]): bigint {
+export function deriveClusterId(memberIds: readonly bigint[]): bigint {
   const hex = memberIds.map((id) => id.toString(16).padStart(16, '0'));
   return hashToId(Buffer.from(hex.sort().join(''), 'hex'));
 }
@@ -74,9 +74,9 @@ export function identifyCluster(
   clusterToken: string,
 ): { readonly clusterId: bigint; readonly members: readonly IdentifiedMember[] } {
   const identified = members
-    .map((member) => ({ ...member, id: memberIdOf(member.peerURLs, clusterToken) }))
+    .map((member) => ({ ...member, id: deriveMemberId(member.peerURLs, clusterToken) }))
     .sort((a, b) => (a.id < b.id ? -1 : 1));
-  return { clusterId: clusterIdOf(identified.map((member) => member.id)), members: identified };
+  return { clusterId: deriveClusterId(identified.map((member) => member.id)), members: identified };
 }
 
 /**

@@ -3,7 +3,7 @@ import { cluster, consensus, member, selfManagement } from './groups/cluster.js'
 import { logging, tracing } from './groups/logging.js';
 import { maintenance } from './groups/maintenance.js';
 import { auth, security } from './groups/security.js';
-import { boolean, type Definition } from './option.js';
+import { boolean, type Definition, type Kind } from './option.js';
 
 /** The options of `raftkv server`, grouped and ordered as in the help. */
 const groups = {
@@ -36,11 +36,15 @@ const definitions = {
 
 export type OptionKey = keyof typeof definitions;
 
-type DefinedValue<Defined extends Definition> =
-  ReturnType<Defined['kind']['parse']> | (Defined extends { defaultText: null } ? null : never);
-
 /** The values of all options before `resolveConfig` checks them together. */
-export type OptionValues = { readonly [Key in OptionKey]: DefinedValue<(typeof definitions)[Key]> };
+export type OptionValues = {
+  readonly [Key in OptionKey]: (typeof definitions)[Key] extends {
+    kind: Kind<infer Value>;
+    defaultText?: infer Default;
+  }
+    ? Value | Extract<Default, null>
+    : never;
+};
 
 /** A definition with its defaults filled in. */
 interface Option<Value = unknown> extends Required<Definition> {

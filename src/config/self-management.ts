@@ -1,7 +1,7 @@
 import { hostname } from 'node:os';
 import { isDeepStrictEqual } from 'node:util';
 import { ConfigError } from './errors.js';
-import { type OptionNames, type OptionKey, options, type OptionValues } from './options.js';
+import { type OptionKey, type OptionNames, options, type OptionValues } from './options.js';
 import { type PeerPort, unprotectedPeerUrl } from './peer-secret.js';
 import { type HostPort, isLoopback, parseUrl, tcpUrl } from './urls.js';
 

@@ -6,7 +6,7 @@ import { ConfigError, valueOrConfigError } from './errors.js';
 import { parseGoDuration } from './go-flags.js';
 import { MIN_PROGRESS_INTERVAL_MS } from './groups/clients.js';
 import { DEFAULT_QUOTA_BYTES, DEFAULT_RETENTION_HOURS, GIB } from './groups/maintenance.js';
-import { type IdentifiedMember, identifyCluster, memberIdOf } from './initial-cluster.js';
+import { deriveMemberId, type IdentifiedMember, identifyCluster } from './initial-cluster.js';
 import { FLAG_NAMES, type OptionNames, options, type OptionValues } from './options.js';
 import { peerSecretWarnings } from './peer-secret.js';
 import { resolveSelfManagement, type SelfManagementConfig } from './self-management.js';
@@ -265,7 +265,7 @@ function resolveBootstrap(
       `${names.listenPeerUrls} is empty, but the cluster has other members; add a peer URL`,
     );
   }
-  const memberId = memberIdOf(ownUrls, initialClusterToken);
+  const memberId = deriveMemberId(ownUrls, initialClusterToken);
   return { ...identifyCluster(members, initialClusterToken), memberId };
 }
 

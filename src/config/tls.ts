@@ -6,7 +6,7 @@ import { hasAllowList, notMemberReason } from '../tls/peer-certificate.js';
 import { ciphersOf, type TlsPlan } from '../tls/port-tls.js';
 import { isCredential, readablePath } from './credentials.js';
 import { ConfigError } from './errors.js';
-import type { OptionNames, OptionKey, OptionValues } from './options.js';
+import type { OptionKey, OptionNames, OptionValues } from './options.js';
 import type { PeerPort } from './peer-secret.js';
 import { type HostPort, isLoopback, isWildcard, tcpUrl } from './urls.js';
 

@@ -1,5 +1,9 @@
 import { ConfigError } from '../config/errors.js';
-import { initialClusterText, type InitialMember, memberIdOf } from '../config/initial-cluster.js';
+import {
+  deriveMemberId,
+  initialClusterText,
+  type InitialMember,
+} from '../config/initial-cluster.js';
 import type { ServerConfig } from '../config/server-config.js';
 import { hasSameUrls, urlsOf } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
@@ -36,7 +40,7 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
   const advertised = urlsOf(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
   // The token is not stored, but the ids of the initial members depend on it.
-  if (!members.some(({ id, peerURLs }) => id === memberIdOf(peerURLs, initialClusterToken))) {
+  if (!members.some(({ id, peerURLs }) => id === deriveMemberId(peerURLs, initialClusterToken))) {
     ignored.push({ option: '--initial-cluster-token', given: initialClusterToken });
   }
   if (discoverySrv !== '') ignored.push({ option: '--discovery-srv', given: discoverySrv });

@@ -8,7 +8,7 @@ import { gatherOptions } from '../../src/config/config.js';
 import { isExposed, prepareDataDir } from '../../src/config/directories.js';
 import { ConfigError } from '../../src/config/errors.js';
 import { etcdVariables } from '../../src/config/flags.js';
-import { memberIdOf } from '../../src/config/initial-cluster.js';
+import { deriveMemberId } from '../../src/config/initial-cluster.js';
 import { optionKeys, options } from '../../src/config/options.js';
 import { type LoadedConfig, requireBootstrap } from '../../src/config/server-config.js';
 import type { HostPort } from '../../src/config/urls.js';
@@ -389,7 +389,7 @@ test('a member may have several URLs of each kind, in any order', async () => {
     'http://h1:1',
     'http://h1:2',
   ]);
-  assert.equal(memberId, memberIdOf(['http://h1:1', 'http://h1:2'], 'etcd-cluster'));
+  assert.equal(memberId, deriveMemberId(['http://h1:1', 'http://h1:2'], 'etcd-cluster'));
   assert.deepEqual(
     config.listenClientUrls.map(({ host, port, socketPath }) => [host, port, socketPath]),
     [

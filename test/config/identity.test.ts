@@ -1,22 +1,26 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { clusterIdOf, identifyCluster, memberIdOf } from '../../src/config/initial-cluster.js';
+import {
+  deriveClusterId,
+  deriveMemberId,
+  identifyCluster,
+} from '../../src/config/initial-cluster.js';
 
 test('computes member ids from peer URLs and token like etcd 3.4.23', () => {
-  assert.equal(memberIdOf(['http://127.0.0.1:24380'], 'etcd-cluster'), 13049071153751544597n);
-  assert.equal(clusterIdOf([13049071153751544597n]), 6001611773266757492n);
+  assert.equal(deriveMemberId(['http://127.0.0.1:24380'], 'etcd-cluster'), 13049071153751544597n);
+  assert.equal(deriveClusterId([13049071153751544597n]), 6001611773266757492n);
   // What every etcd with default flags has had for years.
   assert.equal(
-    memberIdOf(['http://localhost:2380'], 'etcd-cluster').toString(16),
+    deriveMemberId(['http://localhost:2380'], 'etcd-cluster').toString(16),
     '8e9e05c52164694d',
   );
-  assert.equal(clusterIdOf([0x8e9e05c52164694dn]).toString(16), 'cdf818194e3a8c32');
+  assert.equal(deriveClusterId([0x8e9e05c52164694dn]).toString(16), 'cdf818194e3a8c32');
 });
 
 test('the order of members and URLs does not change the ids', () => {
   assert.equal(
-    memberIdOf(['http://b:1', 'http://a:1'], 't'),
-    memberIdOf(['http://a:1', 'http://b:1'], 't'),
+    deriveMemberId(['http://b:1', 'http://a:1'], 't'),
+    deriveMemberId(['http://a:1', 'http://b:1'], 't'),
   );
   const one = { name: 'one', peerURLs: ['http://a:1'] };
   const two = { name: 'two', peerURLs: ['http://b:1'] };
@@ -24,5 +28,5 @@ test('the order of members and URLs does not change the ids', () => {
 });
 
 test('a different token gives different ids', () => {
-  assert.notEqual(memberIdOf(['http://a:1'], 't1'), memberIdOf(['http://a:1'], 't2'));
+  assert.notEqual(deriveMemberId(['http://a:1'], 't1'), deriveMemberId(['http://a:1'], 't2'));
 });

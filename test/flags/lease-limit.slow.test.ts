@@ -37,7 +37,7 @@ test('--max-leases-per-user: root sees and ends the leases of a user', options, 
   assert.match(await as('bob', 'lease owners'), /permission denied/);
   assert.doesNotMatch(await post('lease/leases', {}, token), /eve|error/);
 
-  assert.match(await as('root', 'lease revoke-all '), /the name of the user is empty/);
+  assert.match(await as('root', 'lease revoke-all '), /the user name is empty/);
   assert.equal(await as('root', 'lease revoke-all eve'), 'revoked 150 leases\n');
   assert.equal(await flood(), 10);
   await as('root', 'user delete eve');

@@ -23,12 +23,13 @@ const INSTALLED_FOLDER = '/etc/raftkv/tls';
 const CLIENT_PORT = 2379;
 const PEER_PORT = 2380;
 const DEFAULT_VOTERS = 3;
+const DEFAULT_DAYS = 365;
 
 const dir = value('directory of the authority and the certificates', 'certs');
 const days = parsed(
   (text, name) => parseArgument(wholeNumber(1, AUTHORITY_DAYS), text, name),
   'number of days for which the certificates are valid',
-  '365',
+  `${DEFAULT_DAYS}`,
 );
 
 /**

@@ -182,7 +182,8 @@ const memberCommands = [
     simple({ previousVoters, members }, { sent: { voters } }) {
       const line = `Number of voters set to ${voters} (was ${previousVoters})`;
       if (members >= voters) return line;
-      return `${line}\nThe cluster has ${counted(members, 'member')}: start ${voters - members} more`;
+      const advice = `start ${voters - members} more`;
+      return `${line}\nThe cluster has ${counted(members, 'member')}: ${advice}`;
     },
   }),
 ];

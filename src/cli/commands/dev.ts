@@ -256,8 +256,8 @@ function welcome(
 ): string {
   const endpoints = children.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
   return [
-    `${counted(children.length, 'member')} in ${directory} (Ctrl-C stops them and keeps the data; ` +
-      '--fresh deletes it)',
+    `${counted(children.length, 'member')} in ${directory} ` +
+      '(Ctrl-C stops the cluster and keeps the data; --fresh deletes it)',
     ...children.map(
       ({ name, server, logFile }, at) =>
         `  ${name}  http://${endpoints[at]}  pid ${server.pid}  log ${logFile}`,

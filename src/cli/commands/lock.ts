@@ -157,9 +157,8 @@ function printable(text: string): string {
 export const elect = defineCommand({
   usage: 'elect <name> [proposal]',
   description:
-    'Takes part in a leader election. Waits until it is elected, prints its key and proposal, ' +
-    'and leads until it is ' +
-    'interrupted. With --listen, only observes the election.',
+    'Campaigns in a leader election. Waits until it is elected, prints its key and proposal, ' +
+    'and leads until it is interrupted. With --listen, only observes the election.',
   flags: {
     listen: { ...toggle('observe the election'), alias: 'l' },
     ttl: parsed(

@@ -111,10 +111,9 @@ async function withAnswering(globals: Globals): Promise<Globals> {
 export const replaceMember = defineCommand({
   usage: 'member replace <name or ID of the failed member> <name of the new member>',
   description:
-    'Replaces a failed member with a new one. Removes the failed member, ' +
-    'adds the new one as a learner, prints how to start ' +
-    'it, waits until it has caught up, and promotes it. After an error or an interruption, ' +
-    'run the same command again to continue.',
+    'Replaces a failed member with a new one. Removes the failed member, adds the new one as a ' +
+    'learner, prints how to start it, waits until it has caught up, and promotes it. ' +
+    'After an error or an interruption, run the same command again to continue.',
   flags: {
     'peer-urls': { ...peerUrls, describe: 'comma-separated peer URLs of the new member' },
     'dry-run': toggle('check the cluster and print the steps without executing them'),

@@ -66,7 +66,7 @@ function describeConsequences(plan: RepairResponse): string {
   const lines = [
     `These voters do not answer: ${missing.join(', ')}.`,
     `${name} becomes a new cluster, with its data up to revision ${revision}` +
-      (unappliedEntries > 0 ? ` and ${unappliedEntries} later entries of its log.` : '.'),
+      (unappliedEntries > 0 ? ` and the rest of its log (entries: ${unappliedEntries}).` : '.'),
     ...(survivors.length > 0
       ? [`These members answer, and have no newer data: ${survivors.join(', ')}.`]
       : []),
@@ -80,7 +80,7 @@ function describeConsequences(plan: RepairResponse): string {
   ];
   if (outdated.length > 0) {
     lines.push(
-      `  Members that run release 0.2.0 do not, and can cause a split brain: ${outdated.join(', ')}.`,
+      `  Members on release 0.2.0 do not, and can cause a split brain: ${outdated.join(', ')}.`,
       '  Stop these members, and upgrade them before you start them again.',
     );
   }

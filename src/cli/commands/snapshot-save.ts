@@ -209,8 +209,8 @@ function receive(
 }
 
 /**
- * Returns the options with only the best endpoint. Among those that respond, it prefers voters, then
- * members that have a leader, then the highest revision.
+ * Returns the options with only the best endpoint. Among those that respond, it prefers voters,
+ * then members that have a leader, then the highest revision.
  */
 async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
   if (globals.endpoints.length === 1) return globals;

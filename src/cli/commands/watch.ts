@@ -69,9 +69,8 @@ export const watch = defineCommand({
   usage: 'watch [key] [range_end] [-- command arg...]',
   description:
     'Watches events on a key, a range [key, range_end) or a prefix. ' +
-    'Continues when members fail. With a command, runs it for ' +
-    'each event with the environment variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ' +
-    'ETCD_WATCH_VALUE (quoted like Go ' +
+    'Continues when members fail. With a command, runs it for each event with the environment ' +
+    'variables ETCD_WATCH_EVENT_TYPE, ETCD_WATCH_KEY, ETCD_WATCH_VALUE (quoted like Go ' +
     'strings) and ETCD_WATCH_REVISION. The watch ends when the command fails.',
   flags: {
     prefix: toggle('watch all keys with the prefix <key>'),
