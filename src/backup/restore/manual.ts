@@ -7,7 +7,7 @@ import {
   type InitialMember,
   initialMemberRecords,
 } from '../../config/initial-cluster.js';
-import { checkWalDir, flagOf } from '../../config/server-config.js';
+import { checkWalDir } from '../../config/server-config.js';
 import { missingDirectories, PARTIAL } from '../../lib/files.js';
 import { kvDatabase, RAFT_DATABASES } from '../../storage/disk.js';
 import { removeDurably } from '../../storage/files.js';
@@ -53,7 +53,7 @@ const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null, bumpRevision = 0, onProgress } = restore;
-  checkWalDir(dataDir, walDir, flagOf);
+  checkWalDir(dataDir, walDir);
   const { clusterId, members } = identifyCluster(restore.members, restore.clusterToken);
   const own = members.find(({ name }) => name === restore.name);
   if (own === undefined) throw new TypeError(`${restore.name} is not in members`);
