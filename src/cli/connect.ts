@@ -40,8 +40,8 @@ async function createClient(globals: Globals): Promise<ClusterClient> {
   const { RemoteClient } = await import('../client/remote-client.js');
   if (tls) {
     // Report invalid certificate files before connecting.
-    const { sourceOf } = await import('../client/tls-options.js');
-    await sourceOf(tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
+    const { createTlsSource } = await import('../client/tls-options.js');
+    await createTlsSource(tls, (option) => `--${option === 'ca' ? 'cacert' : option}`).current();
   }
   return new RemoteClient({ endpoints, tls, auth, dialTimeoutMs, commandTimeoutMs });
 }

@@ -39,7 +39,11 @@ export async function selectEmbedded(command: Command, line: CommandLine): Promi
   const isClient = !hasOwnFlag || CLIENTS_WITH_DATA_DIR.includes(name);
   if (embedded && !isClient) throw badArguments(`${name} is not a client; omit --embedded`);
   if (!embedded && hasOwnFlag) {
-    if (isClient && dataDir && (await (await localMembers()).hasEmbeddedMember(dataDir))) {
+    if (
+      isClient &&
+      dataDir &&
+      (await (await import('../embed/member-socket.js')).hasEmbeddedMember(dataDir))
+    ) {
       throw badArguments(`an application runs a member in ${dataDir}; add --embedded to use it`);
     }
     if (command.hasServerFlags && serverFlag === undefined) {

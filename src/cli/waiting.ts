@@ -18,14 +18,14 @@ export async function askWhyWaiting(
   { tls, dialTimeoutMs }: Globals,
   endpoint: string,
 ): Promise<WaitingError | null> {
-  const [{ sourceOf }, { sendRequest }] = await Promise.all([
+  const [{ createTlsSource }, { sendRequest }] = await Promise.all([
     import('../client/tls-options.js'),
     import('../lib/http.js'),
   ]);
   const origin = endpoint.includes('://') ? endpoint : `${tls ? 'https' : 'http'}://${endpoint}`;
   try {
     const response = await sendRequest(new URL('/readyz', origin), {
-      secureContext: (await sourceOf(tls ?? {}).current()).context,
+      secureContext: (await createTlsSource(tls ?? {}).current()).context,
       rejectUnauthorized: tls?.insecureSkipVerify !== true,
       signal: AbortSignal.timeout(dialTimeoutMs),
     });

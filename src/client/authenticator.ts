@@ -1,7 +1,6 @@
 import { AuthService } from '../rpc/generated/etcdserverpb.js';
-import { EtcdError } from '../rpc/status.js';
-import { type Channel, ChannelError } from './channel.js';
-import { type ClientError, fromStatus, hasReason } from './errors.js';
+import type { Channel } from './channel.js';
+import { type ClientError, hasReason, toClientError } from './errors.js';
 import type { Login, Token } from './types.js';
 
 /** The timeout for one authentication. */
@@ -40,13 +39,10 @@ export class Authenticator {
       const call = { path, timeoutMs: AUTHENTICATE_MS, requireLeader: true };
       return response.decode(await channel.unary(call, request.encode({ name, password }))).token;
     } catch (thrown) {
-      if (thrown instanceof ChannelError && thrown.message === EtcdError.authNotEnabled) {
-        return undefined;
-      }
+      const failure = toClientError(thrown, channel.endpoint);
+      if (failure.reason === 'AUTH_NOT_ENABLED') return undefined;
       this.#token = null;
-      throw thrown instanceof ChannelError
-        ? fromStatus(thrown.status, thrown.message, channel.endpoint, false)
-        : thrown;
+      throw failure;
     }
   }
 }

@@ -1,21 +1,20 @@
-import { type Backoff, backoffMs } from '../lib/backoff.js';
+import { backoffMs } from '../lib/backoff.js';
 import type { Clock } from '../lib/clock.js';
 import { asError, withCaller } from '../lib/errors.js';
+import { is, type Rules } from '../lib/options.js';
 import type { Random } from '../lib/random.js';
 import type { ResponseHeader } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
-import { MalformedMessageError } from '../rpc/wire.js';
 import type { Authenticator } from './authenticator.js';
 import { type Channel, type ChannelCall, ChannelError, type ChannelStream } from './channel.js';
 import type { Endpoints } from './endpoints.js';
-import { aborted, ClientError, fromStatus, unlessAborted } from './errors.js';
-import { CALL, checkOptions } from './options.js';
+import { aborted, checkOptions, ClientError, toClientError, unlessAborted } from './errors.js';
 import type { Answer, CallOptions } from './types.js';
 
 /** The backoff between attempts while no member has a leader. An election takes about a second. */
-const BACKOFF: Backoff = { firstMs: 25, maxMs: 200 };
+const BACKOFF = { firstMs: 25, maxMs: 200 };
 /**
  * The budget for retries of calls that an overloaded member has refused. Each successful call earns
  * a fraction of a retry, so retries add at most that fraction to the load.
@@ -29,15 +28,25 @@ const RETRIES_PER_SUCCESS = 0.1;
 const FIRST_ATTEMPT_PART = 1 / 3;
 const MIN_ATTEMPT_MS = 200;
 
+export const CALL: Rules<CallOptions> = {
+  signal: is.signal,
+  timeoutMs: is.number,
+  waitForReady: is.boolean,
+  isIdempotent: is.boolean,
+  requireLeader: is.boolean,
+};
+
 export const NO_HEADER: ResponseHeader = { clusterId: 0n, memberId: 0n, revision: 0, raftTerm: 0 };
+
+type Route = Pick<Method, 'path' | 'local'>;
 
 /** What all attempts of a call have in common. */
 interface Request<T> {
-  readonly route: Pick<Method, 'path' | 'local'>;
+  readonly route: Route;
   readonly options: CallOptions;
   readonly isIdempotent: boolean;
-  /** For an idempotent write: called for each failed attempt that may have been applied. */
-  readonly onMaybeApplied?: (() => void) | undefined;
+  /** Set after a failed attempt that the member may have executed. */
+  maybeExecuted?: true;
   readonly deadline: number;
   /**
    * Whether each attempt gets only part of the time. Set if another member can answer too, so that
@@ -77,12 +86,10 @@ export class Calls {
       waitForReady = false,
     } = options;
     const bytes = method.request.encode(message);
-    let maybeApplied = false;
     const request: Request<Answer<Response>> = {
       route: method,
       options,
       isIdempotent,
-      onMaybeApplied: isIdempotent && !method.readOnly ? () => (maybeApplied = true) : undefined,
       deadline: this.clock.now() + timeoutMs,
       splitsTime: isIdempotent && this.endpoints.all.length > 1,
       send: async (channel, call) => {
@@ -98,50 +105,54 @@ export class Calls {
         this.#retryBudget = Math.min(this.#retryBudget + RETRIES_PER_SUCCESS, MAX_RETRY_BUDGET);
         return response;
       } catch (thrown) {
-        const pauseMs = backoffMs(BACKOFF, retries, this.random);
-        const hasTime = this.clock.now() + pauseMs < request.deadline;
+        const delayMs = backoffMs(BACKOFF, retries, this.random);
+        const hasTime = this.clock.now() + delayMs < request.deadline;
         if (!hasTime || !canRepeat(thrown) || !this.#takeRetry(thrown, waitForReady)) {
+          const maybeApplied = request.maybeExecuted && isIdempotent && !method.readOnly;
           throw withCaller(maybeApplied ? asMaybeApplied(thrown) : thrown);
         }
-        await this.clock.sleep(pauseMs, options.signal);
+        await this.clock.sleep(delayMs, options.signal);
       }
     }
   }
 
   /** Whether a call may be retried after a backoff. Retrying a refusal uses up retry budget. */
-  #takeRetry(failure: ClientError, waitForReady: boolean): boolean {
-    if (!isRefused(failure)) return waitForReady || hasNoLeader(failure);
+  #takeRetry({ reason }: ClientError, waitForReady: boolean): boolean {
+    if (reason !== 'TOO_MANY_REQUESTS') return waitForReady || reason === 'NO_LEADER';
     if (this.#retryBudget < 1) return false;
     this.#retryBudget--;
     return true;
   }
 
   /**
-   * Opens a stream to the next endpoint. Resolves when the server ends it with status OK. Rejects
-   * with ClientError, or with the error that `onMessage` throws.
+   * Opens a stream to the next endpoint, and sends `first`. Resolves when the server ends it with
+   * status OK. Rejects with ClientError, or with the error that `onMessage` throws.
+   *
+   * @param onOpen receives the stream. Default: half-closes it
    */
   stream(
-    route: Pick<Method, 'path' | 'local'>,
+    route: Route,
     options: CallOptions,
-    onOpen: (stream: ChannelStream) => void,
+    first: Uint8Array,
     onMessage: (message: Buffer) => void,
+    onOpen?: (stream: ChannelStream) => void,
   ): Promise<void> {
     const deadline = this.clock.now() + (options.timeoutMs ?? Infinity);
     const send = (channel: Channel, call: ChannelCall) =>
-      exchange(channel, call, onOpen, onMessage);
+      exchange(channel, call, first, onMessage, onOpen);
     return this.#send({ route, options, isIdempotent: true, deadline, splitsTime: false, send }, 0);
   }
 
   /** Makes as many attempts as there are endpoints. */
   async #sendToAny<T>(request: Request<T>): Promise<T> {
-    let failure: ClientError | null = null;
+    let failure: ClientError | undefined;
     for (let attempt = 0; attempt < this.endpoints.all.length; attempt++) {
       try {
         return await this.#send(request, attempt);
       } catch (thrown) {
-        if (!canRepeat(thrown) || isRefused(thrown)) throw thrown;
+        if (!canRepeat(thrown) || thrown.reason === 'TOO_MANY_REQUESTS') throw thrown;
         // Keep a "no leader" error, because it explains the failures of the other members.
-        if (failure === null || !hasNoLeader(failure)) failure = thrown;
+        if (failure?.reason !== 'NO_LEADER') failure = thrown;
         if (thrown.code === 'CLIENT_UNREACHABLE' || this.clock.now() >= request.deadline) break;
       }
     }
@@ -159,7 +170,7 @@ export class Calls {
     const login = this.authenticator?.token(channel);
     try {
       const token = login && (await unlessAborted(login, signal));
-      const timeoutMs = this.#timeoutOf(request, attempt);
+      const timeoutMs = this.#attemptTimeoutMs(request, attempt);
       return await request.send(channel, {
         path: route.path,
         timeoutMs,
@@ -168,8 +179,11 @@ export class Calls {
         token,
       });
     } catch (thrown) {
-      const failure = toClientError(thrown, channel.endpoint, !isIdempotent, signal);
-      if (toClientError(thrown, channel.endpoint, true).maybeApplied) request.onMaybeApplied?.();
+      let failure = toClientError(thrown, channel.endpoint, !isIdempotent);
+      if (signal?.aborted && thrown instanceof ChannelError) {
+        failure = aborted(channel.endpoint, signal, failure.maybeApplied);
+      }
+      if (toClientError(thrown, channel.endpoint, true).maybeApplied) request.maybeExecuted = true;
       this.endpoints.onFailure(endpoint, failure);
       if (!login || !this.authenticator?.canRenew(failure, login)) throw failure;
       throw new ClientError('CLIENT_UNAVAILABLE', failure.message, {
@@ -179,7 +193,7 @@ export class Calls {
     }
   }
 
-  #timeoutOf({ deadline, splitsTime }: Request<unknown>, attempt: number): number {
+  #attemptTimeoutMs({ deadline, splitsTime }: Request<unknown>, attempt: number): number {
     const leftMs = deadline - this.clock.now();
     if (!splitsTime) return leftMs;
     const partMs =
@@ -197,16 +211,7 @@ function asMaybeApplied(thrown: unknown): unknown {
   if (!(thrown instanceof ClientError)) return thrown;
   // Copy the error, because calls that wait for the same login or connection share it.
   const { code, message, endpoint, retryable, status, cause } = thrown;
-  const details = { endpoint, retryable, cause, ...(status !== null && { status }) };
-  return new ClientError(code, message, { ...details, maybeApplied: true });
-}
-
-function isRefused({ reason }: ClientError): boolean {
-  return reason === 'TOO_MANY_REQUESTS';
-}
-
-function hasNoLeader({ reason }: ClientError): boolean {
-  return reason === 'NO_LEADER';
+  return new ClientError(code, message, { endpoint, retryable, status, cause, maybeApplied: true });
 }
 
 /** Fills in an empty header if the server sent none. */
@@ -224,26 +229,19 @@ async function sendOnStream(
   request: Uint8Array,
 ): Promise<Buffer> {
   let response: Buffer | undefined;
-  await exchange(channel, call, sendOnly(request), (message) => (response ??= message));
+  await exchange(channel, call, request, (message) => (response ??= message));
   if (response === undefined) {
     throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
   }
   return response;
 }
 
-/** Returns a function that sends one request on a stream and then half-closes it. */
-export function sendOnly(request: Uint8Array): (stream: ChannelStream) => void {
-  return (stream) => {
-    stream.send(request);
-    stream.end();
-  };
-}
-
 function exchange(
   channel: Channel,
   call: ChannelCall,
-  onOpen: (stream: ChannelStream) => void,
+  first: Uint8Array,
   onMessage: (message: Buffer) => void,
+  onOpen = (stream: ChannelStream) => stream.end(),
 ): Promise<void> {
   return new Promise((resolve, reject) => {
     const stream = channel.stream(call, {
@@ -257,30 +255,7 @@ function exchange(
       },
       onEnd: (error) => (error === null ? resolve() : reject(error)),
     });
+    stream.send(first);
     onOpen(stream);
   });
-}
-
-/**
- * Converts the errors of calls and streams. Rethrows all other errors, because they are bugs or
- * come from the application.
- */
-function toClientError(
-  thrown: unknown,
-  endpoint: string,
-  isWrite: boolean,
-  signal?: AbortSignal,
-): ClientError {
-  if (thrown instanceof ClientError) return thrown;
-  if (thrown instanceof MalformedMessageError) {
-    return fromStatus(
-      Status.INTERNAL,
-      `the server's reply cannot be read: ${thrown.message}`,
-      endpoint,
-      isWrite,
-    );
-  }
-  if (!(thrown instanceof ChannelError)) throw thrown;
-  const failure = fromStatus(thrown.status, thrown.message, endpoint, isWrite);
-  return signal?.aborted === true ? aborted(endpoint, signal, failure.maybeApplied) : failure;
 }

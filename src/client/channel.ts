@@ -60,6 +60,7 @@ export interface Channel {
   ready(timeoutMs: number, signal?: AbortSignal, maxMs?: number): Promise<void>;
   /** Rejects with ChannelError, or with ClientError if the request was not sent. */
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;
+  /** Throws ClientError or ChannelError if the stream cannot be opened. */
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;
   /** Cancels all calls and streams. Later calls fail. */
   close(): void;

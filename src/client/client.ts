@@ -9,8 +9,8 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
-import { deleteRequest, putRequest, rangeRequest } from './messages.js';
-import { checkOptions, TXN } from './options.js';
+import { checkOptions } from './errors.js';
+import { deleteRequest, putRequest, rangeRequest, TXN } from './messages.js';
 import type {
   Answer,
   Bytes,

@@ -1,16 +1,15 @@
 import { type Clock, SystemClock } from '../lib/clock.js';
 import { callChannel } from '../lib/diagnostics.js';
-import { is, type Rules } from '../lib/options.js';
+import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Authenticator } from './authenticator.js';
-import { Calls, sendOnly } from './calls.js';
+import { CALL, Calls } from './calls.js';
 import type { Channel } from './channel.js';
 import { Client } from './client.js';
 import { Endpoints } from './endpoints.js';
-import { aborted } from './errors.js';
-import { AUTH, CALL, checkOptions, WATCH } from './options.js';
+import { aborted, checkOptions } from './errors.js';
 import type {
   Answer,
   Bytes,
@@ -39,6 +38,24 @@ export interface ClusterClientOptions {
   readonly random?: Random;
 }
 
+/** For `Login` and `Token`. */
+const AUTH = rule('{ username, password } or { token }, with strings', (value) => {
+  if (!isObject(value)) return false;
+  const names = Object.keys(value).sort().join();
+  const areStrings = Object.values(value).every((one) => typeof one === 'string');
+  return areStrings && (names === 'password,username' || names === 'token');
+});
+
+const WATCH: Rules<WatchRequestOptions> = {
+  rangeEnd: is.bytes,
+  startRevision: is.number,
+  prevKv: is.boolean,
+  noPut: is.boolean,
+  noDelete: is.boolean,
+  progressNotify: is.boolean,
+  signal: is.signal,
+};
+
 export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
   dialTimeoutMs: is.number,
   commandTimeoutMs: is.number,
@@ -66,10 +83,10 @@ export class ClusterClient extends Client {
       commandTimeoutMs = 5_000,
       auth,
       clock = new SystemClock(),
+      random = new SystemRandom(),
     } = options;
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
     this.#channels = channels;
-    const { random = new SystemRandom() } = options;
     this.#calls = new Calls(
       clock,
       random,
@@ -88,8 +105,8 @@ export class ClusterClient extends Client {
     request: Input<Request>,
     options?: CallOptions,
   ): Promise<Answer<Response>> {
-    if (!callChannel.hasSubscribers) return this.#calls.call(method, request, options);
     const call = () => this.#calls.call(method, request, options);
+    if (!callChannel.hasSubscribers) return call();
     return callChannel.tracePromise(call, { method: method.path, request });
   }
 
@@ -106,12 +123,12 @@ export class ClusterClient extends Client {
   ): Promise<void> {
     checkOptions('receive', options, CALL);
     const onMessage = (message: Buffer): void => onResponse(method.response.decode(message));
-    return this.#calls.stream(method, options, sendOnly(method.request.encode(request)), onMessage);
+    return this.#calls.stream(method, options, method.request.encode(request), onMessage);
   }
 
   override watch(key: Bytes, options: WatchRequestOptions = {}): Watcher {
     checkOptions('watch', options, WATCH);
-    if (this.closed.aborted) throw aborted('', undefined);
+    if (this.closed.aborted) throw aborted('');
     return new ResumingWatcher(this.#calls, this.closed, key, options);
   }
 

@@ -1,7 +1,8 @@
 import type { Clock } from '../lib/clock.js';
+import { groupBy } from '../lib/group-by.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
-import type { Channel, ChannelError } from './channel.js';
+import { type Channel, ChannelError } from './channel.js';
 import { ClientError, unreachable } from './errors.js';
 
 /** If an endpoint has not connected after this time, the client also connects to the next one. */
@@ -13,9 +14,10 @@ const MAX_SLOW_DIAL_MS = 30_000;
  * that is down.
  */
 const AVOID_MS = 1_000;
+const NO_ANSWER: readonly number[] = [Status.UNAVAILABLE, Status.DEADLINE_EXCEEDED];
 
 /** One member, and what the client knows about its health. */
-export class Endpoint {
+class Endpoint {
   /** Other endpoints are preferred until this time of the clock. */
   avoidUntil = -Infinity;
   /**
@@ -30,20 +32,18 @@ export class Endpoint {
 /** Selects an endpoint for each attempt, round-robin, and avoids endpoints that just failed. */
 export class Endpoints {
   readonly all: readonly Endpoint[];
-  readonly #clock: Clock;
-  readonly #dialTimeoutMs: number;
   #turn = 0;
 
   /** @throws ClientError CLIENT_BAD_ENDPOINT */
-  constructor(channels: readonly Channel[], clock: Clock, dialTimeoutMs: number) {
+  constructor(
+    channels: readonly Channel[],
+    private readonly clock: Clock,
+    private readonly dialTimeoutMs: number,
+  ) {
     if (channels.length === 0) {
-      throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; name one as host:port', {
-        endpoint: '',
-      });
+      throw new ClientError('CLIENT_BAD_ENDPOINT', 'no endpoint is given; pass one as host:port');
     }
     this.all = channels.map((channel) => new Endpoint(channel));
-    this.#clock = clock;
-    this.#dialTimeoutMs = dialTimeoutMs;
   }
 
   /**
@@ -54,19 +54,19 @@ export class Endpoints {
     const turn = this.#turn++ % this.all.length;
     const endpoint = this.all[turn] as Endpoint;
     const isReady =
-      endpoint.channel.isConnected && !endpoint.isDown && endpoint.avoidUntil <= this.#clock.now();
-    return isReady && signal?.aborted !== true ? endpoint : this.#connect(turn, signal, leftMs);
+      endpoint.channel.isConnected && !endpoint.isDown && endpoint.avoidUntil <= this.clock.now();
+    return isReady && !signal?.aborted ? endpoint : this.#connect(turn, signal, leftMs);
   }
 
   async #connect(turn: number, signal: AbortSignal | undefined, leftMs: number): Promise<Endpoint> {
-    const timeoutMs = Math.max(0, Math.min(this.#dialTimeoutMs, leftMs));
+    const timeoutMs = Math.max(0, Math.min(this.dialTimeoutMs, leftMs));
     const maxMs = Math.min(MAX_SLOW_DIAL_MS, leftMs);
     const dials: Promise<Endpoint>[] = [];
     for (const endpoint of this.#inOrder(turn)) {
       dials.push(endpoint.channel.ready(timeoutMs, signal, maxMs).then(() => endpoint));
-      const connected = await this.#firstOf(dials);
+      const connected = await this.#firstConnected(dials);
       if (connected !== null) return connected;
-      if (signal?.aborted === true) break;
+      if (signal?.aborted) break;
       this.#setDown(endpoint);
     }
     return Promise.any(dials).catch(({ errors }: AggregateError) => rethrow(errors));
@@ -84,7 +84,7 @@ export class Endpoints {
   }
 
   #avoid(endpoint: Endpoint): void {
-    endpoint.avoidUntil = this.#clock.now() + AVOID_MS;
+    endpoint.avoidUntil = this.clock.now() + AVOID_MS;
   }
 
   /**
@@ -93,7 +93,7 @@ export class Endpoints {
    */
   #inOrder(turn: number): readonly Endpoint[] {
     const { all } = this;
-    const now = this.#clock.now();
+    const now = this.clock.now();
     for (const endpoint of all) {
       if (endpoint.isDown && endpoint.avoidUntil <= now) void this.#probe(endpoint);
     }
@@ -106,9 +106,9 @@ export class Endpoints {
    * Returns the first endpoint that connects, or null if all fail or none connects within
    * NEXT_DIAL_MS.
    */
-  async #firstOf(dials: readonly Promise<Endpoint>[]): Promise<Endpoint | null> {
+  async #firstConnected(dials: readonly Promise<Endpoint>[]): Promise<Endpoint | null> {
     const settled = new AbortController();
-    const slow = this.#clock.sleep(NEXT_DIAL_MS, settled.signal).then(() => null);
+    const slow = this.clock.sleep(NEXT_DIAL_MS, settled.signal).then(() => null);
     try {
       return await Promise.race([Promise.any(dials).catch(() => null), slow]);
     } finally {
@@ -124,27 +124,24 @@ export class Endpoints {
     this.#avoid(endpoint);
     const { path, request } = MaintenanceService.Status;
     try {
-      await endpoint.channel.ready(this.#dialTimeoutMs);
-      await endpoint.channel.unary({ path, timeoutMs: this.#dialTimeoutMs }, request.encode({}));
+      await endpoint.channel.ready(this.dialTimeoutMs);
+      await endpoint.channel.unary({ path, timeoutMs: this.dialTimeoutMs }, request.encode({}));
     } catch (thrown) {
-      const { status } = thrown as Partial<ChannelError>;
-      if (
-        status === undefined ||
-        status === Status.UNAVAILABLE ||
-        status === Status.DEADLINE_EXCEEDED
-      ) {
-        return;
-      }
+      if (!(thrown instanceof ChannelError) || NO_ANSWER.includes(thrown.status)) return;
     }
     endpoint.isDown = false;
   }
 }
 
-/** Throws the error of an aborted call, or one that contains all reasons. */
+/** Throws the error of an aborted call, or one that groups the endpoints by failure reason. */
 function rethrow(errors: readonly unknown[]): never {
   const failures = errors.map((thrown) => {
     if (thrown instanceof ClientError && thrown.code === 'CLIENT_UNREACHABLE') return thrown;
     throw thrown;
   });
-  throw unreachable(failures);
+  const names = (some: ClientError[]) => some.map(({ endpoint }) => endpoint);
+  const reasons = [...groupBy(failures, ({ message }) => message)].map(
+    ([reason, alike]) => `${names(alike).join(', ')}: ${reason}`,
+  );
+  throw unreachable(names(failures).join(), `no endpoint answers (${reasons.join('; ')})`);
 }

@@ -1,7 +1,10 @@
 import { RaftkvError } from '../lib/errors.js';
 import { onAbort } from '../lib/on-abort.js';
+import { optionsCheck } from '../lib/options.js';
 import { EtcdError, RESTORING, Status } from '../rpc/status.js';
-import { type ClientErrorReason, reasonOf } from './reasons.js';
+import { MalformedMessageError } from '../rpc/wire.js';
+import { ChannelError } from './channel.js';
+import { type ClientErrorReason, findReason } from './reasons.js';
 
 /**
  * The kinds of failures of a call.
@@ -15,7 +18,7 @@ import { type ClientErrorReason, reasonOf } from './reasons.js';
  * | CLIENT_FAILED       | the server or the connection failed otherwise    | see maybeApplied  |
  * | CLIENT_COMPACTED    | the history that a watch needs was compacted     | no                |
  * | CLIENT_ABORTED      | the signal fired, or the client was closed       | see maybeApplied  |
- * | CLIENT_BAD_ENDPOINT | an endpoint is no host:port, or there is none    | no                |
+ * | CLIENT_BAD_ENDPOINT | an endpoint is not host:port, or there is none   | no                |
  * | CLIENT_BAD_ARGUMENT | an option is unknown, or has an invalid value    | no                |
  *
  * With `isIdempotent`, the code describes a single attempt. Only `maybeApplied` covers all
@@ -60,18 +63,18 @@ export class ClientError extends RaftkvError {
     code: ClientErrorCode,
     message: string,
     details: {
-      readonly endpoint: string;
+      readonly endpoint?: string;
       readonly retryable?: boolean;
       readonly maybeApplied?: boolean;
-      readonly status?: number;
+      readonly status?: number | null;
       readonly compactRevision?: number;
       readonly cause?: unknown;
-    },
+    } = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
-    this.reason = code === 'CLIENT_BAD_ARGUMENT' ? null : reasonOf(message);
-    this.endpoint = details.endpoint;
+    this.reason = code === 'CLIENT_BAD_ARGUMENT' ? null : findReason(message);
+    this.endpoint = details.endpoint ?? '';
     this.retryable = details.retryable ?? false;
     this.maybeApplied = details.maybeApplied ?? false;
     this.status = details.status ?? null;
@@ -79,38 +82,25 @@ export class ClientError extends RaftkvError {
   }
 }
 
-/** The error when no endpoint could be connected. It groups the endpoints by failure reason. */
-export function unreachable(failures: readonly ClientError[]): ClientError {
-  const reasons = [...new Set(failures.map(({ message }) => message))]
-    .map((reason) => {
-      const alike = failures.filter(({ message }) => message === reason);
-      return `${alike.map(({ endpoint }) => endpoint).join(', ')}: ${reason}`;
-    })
-    .join('; ');
-  const endpoint = failures.map((failure) => failure.endpoint).join();
-  return new ClientError('CLIENT_UNREACHABLE', `no endpoint answers (${reasons})`, {
-    endpoint,
-    retryable: true,
-  });
+/** @throws ClientError CLIENT_BAD_ARGUMENT */
+export const checkOptions = optionsCheck(
+  (problem) => new ClientError('CLIENT_BAD_ARGUMENT', problem),
+);
+
+export function unreachable(endpoint: string, why: string): ClientError {
+  return new ClientError('CLIENT_UNREACHABLE', why, { endpoint, retryable: true });
 }
 
 /** The error of a call that the caller aborted. `maybeApplied` means that a write had been sent. */
-export function aborted(
-  endpoint: string,
-  signal: AbortSignal | undefined,
-  maybeApplied = false,
-): ClientError {
+export function aborted(endpoint: string, signal?: AbortSignal, maybeApplied = false): ClientError {
+  const message = signal ? 'the call was aborted' : 'the client is closed';
   const details = {
     endpoint,
     maybeApplied,
     retryable: !maybeApplied,
     cause: signal?.reason as unknown,
   };
-  return new ClientError(
-    'CLIENT_ABORTED',
-    signal ? 'the call was aborted' : 'the client is closed',
-    details,
-  );
+  return new ClientError('CLIENT_ABORTED', message, details);
 }
 
 /** Waits for a promise that other callers share. The signal ends only this wait. */
@@ -129,14 +119,13 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
 const STREAM_REFUSED = 'Stream refused by server';
 
 /** Errors that prove that a write was not executed, although their status does not. */
-const NOT_APPLIED_TEXTS = [
+const NOT_APPLIED = [
   EtcdError.noLeader,
   EtcdError.notForLearners,
   EtcdError.unhealthyCluster,
   RESTORING,
   STREAM_REFUSED,
 ];
-const NOT_APPLIED = new RegExp(`^(?:${NOT_APPLIED_TEXTS.join('|')})`);
 
 /** Definite rejections that etcd sends with status UNKNOWN. */
 const REJECTIONS = new Set<string>([
@@ -154,6 +143,13 @@ export function hasReason(thrown: unknown, ...reasons: readonly ClientErrorReaso
   return thrown instanceof ClientError && thrown.reason !== null && reasons.includes(thrown.reason);
 }
 
+/** Returns a rejection handler that ignores a refusal for this reason, and rethrows the rest. */
+export function ignoreReason(reason: ClientErrorReason) {
+  return (thrown: unknown): undefined => {
+    if (!hasReason(thrown, reason)) throw thrown;
+  };
+}
+
 /** Part of error messages: how to find the client port. */
 export const CLIENT_PORT_HINT =
   'endpoints are the URLs of --listen-client-urls, port 2379 by default';
@@ -163,36 +159,34 @@ const UNKNOWN_SERVICE =
   /^(?:unknown service |The server does not implement the method \/)(etcdserverpb\.\w+)/;
 
 /**
- * Converts the status of a failed call.
+ * Converts the error of a call or a stream. Rethrows all other errors, because they are bugs or
+ * come from the application.
  *
  * @param isWrite whether the request changes something and must not be applied twice
  */
-export function fromStatus(
-  status: number,
-  text: string,
-  endpoint: string,
-  isWrite: boolean,
-): ClientError {
-  const code = codeOf(status, text);
-  if (code === 'CLIENT_REJECTED') {
-    const service = status === Status.UNIMPLEMENTED ? UNKNOWN_SERVICE.exec(text)?.[1] : undefined;
-    const why =
-      `no clients are served there, nothing knows ${service}; ` +
-      `is it the port of peers? ${CLIENT_PORT_HINT}`;
-    const retryable = text === EtcdError.tooManyRequests;
-    return new ClientError(code, service === undefined ? text : why, {
-      endpoint,
-      status,
-      retryable,
-    });
+export function toClientError(thrown: unknown, endpoint: string, isWrite = false): ClientError {
+  if (thrown instanceof ClientError) return thrown;
+  if (thrown instanceof MalformedMessageError) {
+    thrown = new ChannelError(Status.INTERNAL, `cannot decode the response: ${thrown.message}`);
   }
-  const maybeApplied = isWrite && !NOT_APPLIED.test(text);
+  if (!(thrown instanceof ChannelError)) throw thrown;
+  const { status, message: text } = thrown;
+  const code = classify(status, text);
+  if (code === 'CLIENT_REJECTED') {
+    const service = status === Status.UNIMPLEMENTED && UNKNOWN_SERVICE.exec(text)?.[1];
+    const message = service
+      ? `this port does not serve ${service}; is it a peer port? ${CLIENT_PORT_HINT}`
+      : text;
+    const retryable = text === EtcdError.tooManyRequests;
+    return new ClientError(code, message, { endpoint, status, retryable });
+  }
+  const maybeApplied = isWrite && !NOT_APPLIED.some((start) => text.startsWith(start));
   const retryable = !maybeApplied && code !== 'CLIENT_FAILED';
   const message = code === 'CLIENT_TIMEOUT' ? 'no answer in time' : text;
   return new ClientError(code, message, { endpoint, status, maybeApplied, retryable });
 }
 
-function codeOf(status: number, text: string): ClientErrorCode {
+function classify(status: number, text: string): ClientErrorCode {
   // A learner refused the request, but a voter can serve it.
   if (text === EtcdError.notForLearners) return 'CLIENT_UNAVAILABLE';
   switch (status) {

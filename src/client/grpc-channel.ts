@@ -12,9 +12,9 @@ import {
   type ChannelStream,
   type ChannelStreamListener,
 } from './channel.js';
-import { aborted, CLIENT_PORT_HINT, ClientError } from './errors.js';
-import { grpcTargetOf } from './grpc-resolver.js';
-import { sourceOf } from './tls-options.js';
+import { aborted, CLIENT_PORT_HINT, ClientError, unreachable } from './errors.js';
+import { toGrpcTarget } from './grpc-resolver.js';
+import { createTlsSource, type TlsOptions } from './tls-options.js';
 
 /** etcd's servers close connections of clients that ping more often than every 5 s. */
 const KEEPALIVE_TIME_MS = 5_500;
@@ -44,11 +44,8 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
 const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
 
 /** The TLS settings of all channels of a client. */
-export interface ChannelSecurity {
+interface ChannelSecurity extends TlsOptions {
   readonly source: TlsSource;
-  /** False: accepts any certificate. */
-  readonly verifies: boolean;
-  readonly serverName?: string | undefined;
 }
 
 /** A gRPC connection to one endpoint. Connects at the first call. */
@@ -65,12 +62,12 @@ export class GrpcChannel implements Channel {
     readonly endpoint: string,
     tls: ChannelSecurity | null = null,
   ) {
-    const { target, host, isSecure } = targetOf(endpoint);
+    const { target, host, isSecure } = parseEndpoint(endpoint);
     const credentials =
       (isSecure ?? tls !== null)
         ? new TlsChannelCredentials({
-            source: tls?.source ?? sourceOf({}),
-            verifies: tls?.verifies ?? true,
+            source: tls?.source ?? createTlsSource({}),
+            verifies: !tls?.insecureSkipVerify,
             host: tls?.serverName ?? host,
             allowed: { commonNames: [], hostnames: [] },
           })
@@ -89,19 +86,19 @@ export class GrpcChannel implements Channel {
     let deadline = Date.now() + timeoutMs;
     const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
     for (;;) {
-      if (this.#closed.signal.aborted) throw aborted(this.endpoint, undefined);
-      if (signal?.aborted === true) throw aborted(this.endpoint, signal);
+      if (this.#closed.signal.aborted) throw aborted(this.endpoint);
+      if (signal?.aborted) throw aborted(this.endpoint, signal);
       const channel = this.#client.getChannel();
       const state = channel.getConnectivityState(true);
       if (state === grpc.connectivityState.READY) return;
       if (state === grpc.connectivityState.TRANSIENT_FAILURE) {
-        throw this.#unreachable(await this.#connectionError());
+        throw unreachable(this.endpoint, await this.#connectionError());
       }
       const waitsForDns = isResolving(this.#host);
       if (waitsForDns) deadline = Math.min(Date.now() + timeoutMs, lastDeadline);
       if (Date.now() >= deadline) {
         const reason = waitsForDns ? 'DNS does not answer' : `no connection within ${timeoutMs} ms`;
-        throw this.#unreachable(reason);
+        throw unreachable(this.endpoint, reason);
       }
       const wakeAt = Math.min(deadline, Date.now() + LOOKUP_POLL_MS);
       await new Promise<void>((resolve) => {
@@ -116,29 +113,22 @@ export class GrpcChannel implements Channel {
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      if (this.#isOver(call)) return reject(CANCELLED);
+      if (this.#isOver(call)) throw CANCELLED;
       const onEnd = (failure: grpc.ServiceError | null, response?: Buffer): void => {
         release();
         if (response !== undefined) return resolve(response);
         const { code = Status.INTERNAL, details = 'the response is missing' } = failure ?? {};
         // etcd 3.7 cancels a call at its deadline, sometimes before the timer of the client.
         const isLate = failure?.code === grpc.status.CANCELLED && !this.#isOver(call);
-        reject(
-          isLate
-            ? new ChannelError(
-                Status.DEADLINE_EXCEEDED,
-                'the server has ended the call at its deadline',
-              )
-            : new ChannelError(code, details),
-        );
+        reject(new ChannelError(isLate ? Status.DEADLINE_EXCEEDED : code, details));
       };
       const active = this.#client.makeUnaryRequest(
         call.path,
         asIs,
         asIs,
         request,
-        metadataOf(call),
-        optionsOf(call),
+        createMetadata(call),
+        { deadline: Date.now() + call.timeoutMs },
         onEnd,
       );
       const release = this.#cancelAtEnd(active, call);
@@ -146,17 +136,10 @@ export class GrpcChannel implements Channel {
   }
 
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    if (this.#isOver(call)) {
-      setImmediate(() => listener.onEnd(CANCELLED));
-      return { send: () => true, end: () => undefined, cancel: () => undefined };
-    }
-    const active = this.#client.makeBidiStreamRequest(
-      call.path,
-      asIs,
-      asIs,
-      metadataOf(call),
-      optionsOf(call),
-    );
+    if (this.#isOver(call)) throw CANCELLED;
+    const active = this.#client.makeBidiStreamRequest(call.path, asIs, asIs, createMetadata(call), {
+      deadline: Date.now() + call.timeoutMs,
+    });
     const release = this.#cancelAtEnd(active, call);
     let isOver = false;
     active.on('data', (message: Buffer) => {
@@ -193,73 +176,52 @@ export class GrpcChannel implements Channel {
    * Cancels the call when its signal fires, or when the channel is closed. Returns a function that
    * removes the listeners.
    */
-  #cancelAtEnd(active: Cancelable, { signal }: ChannelCall): () => void {
+  #cancelAtEnd(active: grpc.Call, { signal }: ChannelCall): () => void {
     return onAnyAbort([this.#closed.signal, signal], () => cancelTwice(active));
-  }
-
-  #unreachable(why: string): ClientError {
-    return new ClientError('CLIENT_UNREACHABLE', why, { endpoint: this.endpoint, retryable: true });
   }
 
   /**
    * Finds out why the connection failed by making a call, because channels do not expose the reason
    * but a failed call does. It calls Status, which has no side effects if it succeeds.
    */
-  #connectionError(): Promise<string> {
-    return new Promise((resolve) => {
-      const onEnd = (failure: grpc.ServiceError | null): void => {
-        const text = failure?.details ?? '';
-        const system = /Last error: (?:Error: )?(.*?)(?:\. Resolution note:.*)?$/s.exec(text)?.[1];
-        resolve(explain(system ?? text));
-      };
-      const { path } = MaintenanceService.Status;
-      const options = { deadline: Date.now() + CONNECTION_ERROR_MS };
-      this.#client.makeUnaryRequest(path, asIs, asIs, Buffer.alloc(0), options, onEnd);
-    });
+  async #connectionError(): Promise<string> {
+    const call = { path: MaintenanceService.Status.path, timeoutMs: CONNECTION_ERROR_MS };
+    const text = await this.unary(call, Buffer.alloc(0)).then(
+      () => '',
+      ({ message }: Error) => message,
+    );
+    return explain(
+      /Last error: (?:Error: )?(.*?)(?:\. Resolution note:.*)?$/s.exec(text)?.[1] ?? text,
+    );
   }
 }
 
 const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled before it was sent');
 
-interface Cancelable {
-  cancel(): void;
-}
-
 /**
  * grpc-js sends a call some microtasks after its creation, even if it was cancelled before. So this
  * cancels it twice.
  */
-function cancelTwice(call: Cancelable): void {
+function cancelTwice(call: grpc.Call): void {
   call.cancel();
   setImmediate(() => call.cancel());
 }
 
-function metadataOf(call: ChannelCall): grpc.Metadata {
+function createMetadata(call: ChannelCall): grpc.Metadata {
   const metadata = new grpc.Metadata();
-  if (call.requireLeader === true) metadata.set('hasleader', 'true');
+  if (call.requireLeader) metadata.set('hasleader', 'true');
   if (call.token !== undefined) metadata.set('token', call.token);
   return metadata;
 }
 
-function optionsOf(call: ChannelCall): grpc.CallOptions {
-  return Number.isFinite(call.timeoutMs) ? { deadline: Date.now() + call.timeoutMs } : {};
-}
-
-/** A parsed endpoint. */
-interface Target {
-  /** The target in gRPC's syntax. */
-  readonly target: string;
-  /** Host name or address, without brackets. Empty for a Unix socket. */
-  readonly host: string;
-  /**
-   * Whether the scheme selects TLS. Null without a scheme: TLS is then used if TLS options are
-   * given.
-   */
-  readonly isSecure: boolean | null;
-}
-
-/** `host:port`, with or without `http://` or `https://` in front. @throws ClientError */
-function targetOf(endpoint: string): Target {
+/**
+ * Parses `host:port`, with or without `http://` or `https://` in front.
+ *
+ * @returns the `target` in gRPC's syntax, the `host` without brackets, and whether the scheme
+ *   selects TLS. `isSecure` is null without a scheme, and TLS is then used if it has options
+ * @throws ClientError CLIENT_BAD_ENDPOINT
+ */
+function parseEndpoint(endpoint: string) {
   const refuse = (why: string): never => {
     throw new ClientError('CLIENT_BAD_ENDPOINT', `endpoint "${endpoint}": ${why}`, { endpoint });
   };
@@ -270,35 +232,36 @@ function targetOf(endpoint: string): Target {
   );
   if (parts === null) return refuse('expected host:port, such as 127.0.0.1:2379');
   const [, scheme, host = '', port = ''] = parts;
-  if (Number(port) > 65_535) return refuse('ports end at 65535');
+  if (Number(port) > 65_535) return refuse('the port must be at most 65535');
   return {
-    target: grpcTargetOf(`${host}:${port}`),
+    target: toGrpcTarget(`${host}:${port}`),
     host: host.replace(/^\[|\]$/g, ''),
     isSecure: scheme === undefined ? null : scheme.toLowerCase() === 'https',
   };
 }
 
-/** Explains common system errors. */
+/** Explanations for common system errors. Errors of failed TLS handshakes are readable already. */
+const EXPLANATIONS = new Map([
+  [/ECONNREFUSED/, 'connection refused'],
+  [/ENOTFOUND/, 'this host name is not known'],
+  [/EAI_AGAIN/, 'DNS fails for this host name'],
+  [/EHOSTUNREACH|ENETUNREACH/, 'no route to this host'],
+  [
+    /^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/,
+    'the peer closed the connection; it may want TLS (https://), or another certificate',
+  ],
+  [/the peer does not use TLS/, 'the peer does not use TLS; use http:// to connect without it'],
+  [
+    // Node's error when the first bytes are not HTTP/2, or the error of a TLS handshake that did
+    // not negotiate HTTP/2.
+    /^Protocol error|the peer answers in HTTP\/1\.1/,
+    'this port does not serve gRPC; is it a replica that waits to join (see `raftkv status`), ' +
+      'a proxy that supports only HTTP/1.1, ' +
+      `a metrics port, or another program? ${CLIENT_PORT_HINT}`,
+  ],
+]);
+
 function explain(text: string): string {
-  if (text.includes('ECONNREFUSED')) return 'connection refused';
-  if (text.includes('ENOTFOUND')) return 'this host name is not known';
-  if (text.includes('EAI_AGAIN')) return 'DNS fails for this host name';
-  if (/EHOSTUNREACH|ENETUNREACH/.test(text)) return 'no route to this host';
-  // Errors of failed TLS handshakes are readable already.
-  if (/^Failed to connect|socket hang up|Connection closed|ECONNRESET|EPIPE/.test(text)) {
-    return 'the peer closed the connection; it may want TLS (https://), or another certificate';
-  }
-  if (text.includes('the peer does not use TLS')) {
-    return 'the peer does not use TLS; http:// does without';
-  }
-  // Node's error when the first bytes are not HTTP/2, or the error of a TLS handshake that did not
-  // negotiate HTTP/2.
-  if (text.startsWith('Protocol error') || text.includes('the peer answers in HTTP/1.1')) {
-    return (
-      'no gRPC is spoken there; is it a replica that waits to join (see `raftkv status`), ' +
-      'a proxy that speaks only HTTP/1.1, ' +
-      `a port for metrics, or of another program? ${CLIENT_PORT_HINT}`
-    );
-  }
-  return text === '' ? 'no connection' : text.replaceAll(/\s+/g, ' ');
+  for (const [pattern, explanation] of EXPLANATIONS) if (pattern.test(text)) return explanation;
+  return text.replaceAll(/\s+/g, ' ') || 'no connection';
 }

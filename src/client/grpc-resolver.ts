@@ -4,13 +4,13 @@ import { resolveHost } from '../lib/names.js';
 
 const SCHEME = 'raftkv';
 /** The minimum time between two lookups. grpc-js asks for one after each failed connection. */
-const PAUSE_MS = 1_000;
+const MIN_INTERVAL_MS = 1_000;
 
 /**
  * Returns the grpc-js target for `host:port`. Host names use a custom resolver, because the one in
  * grpc-js would use the thread pool.
  */
-export function grpcTargetOf(address: string): string {
+export function toGrpcTarget(address: string): string {
   if (isIP(experimental.splitHostPort(address)?.host ?? '') !== 0) return `dns:${address}`;
   experimental.registerResolver(SCHEME, NameResolver);
   return `${SCHEME}:${address}`;
@@ -19,7 +19,7 @@ export function grpcTargetOf(address: string): string {
 type Result = Parameters<experimental.ResolverListener>[0];
 
 class NameResolver implements experimental.Resolver {
-  /** Exists during a lookup and the pause after it. */
+  /** Exists during a lookup and the interval after it. */
   #running: AbortController | null = null;
   #isWantedAgain = false;
 
@@ -43,7 +43,7 @@ class NameResolver implements experimental.Resolver {
         if (signal.aborted) return;
         this.#running = null;
         if (this.#isWantedAgain || !isAccepted) this.updateResolution();
-      }, PAUSE_MS).unref();
+      }, MIN_INTERVAL_MS).unref();
     });
   }
 

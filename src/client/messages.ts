@@ -1,3 +1,4 @@
+import { is, rule, type Rules } from '../lib/options.js';
 import {
   type Compare,
   Compare_CompareResult,
@@ -11,7 +12,7 @@ import {
   type ResponseOp,
 } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
-import { checkOptions, DELETE, GET, PUT, TXN } from './options.js';
+import { checkOptions } from './errors.js';
 import { toBuffer } from './ranges.js';
 import type {
   Bytes,
@@ -22,6 +23,32 @@ import type {
   PutRequestOptions,
   Txn,
 } from './types.js';
+
+const GET: Rules<GetRequestOptions> = {
+  rangeEnd: is.bytes,
+  limit: is.number,
+  revision: is.number,
+  sortOrder: is.oneOf('NONE', 'ASCEND', 'DESCEND'),
+  sortTarget: is.oneOf('KEY', 'VERSION', 'CREATE', 'MOD', 'VALUE'),
+  serializable: is.boolean,
+  keysOnly: is.boolean,
+  countOnly: is.boolean,
+  minModRevision: is.number,
+  maxModRevision: is.number,
+  minCreateRevision: is.number,
+  maxCreateRevision: is.number,
+};
+
+const PUT: Rules<PutRequestOptions> = {
+  lease: rule('a bigint', (value) => typeof value === 'bigint'),
+  prevKv: is.boolean,
+  ignoreValue: is.boolean,
+  ignoreLease: is.boolean,
+};
+
+const DELETE: Rules<DeleteRequestOptions> = { rangeEnd: is.bytes, prevKv: is.boolean };
+
+export const TXN: Rules<Txn> = { compare: is.array, success: is.array, failure: is.array };
 
 /** Converts a key to the form that requests use, a string with one character per byte. */
 export function keyOf(key: Bytes): string {
@@ -119,6 +146,6 @@ export function nameIn(values: Readonly<Record<string, number>>, value: number):
 }
 
 /** The result of `opGet` in the response of a transaction. */
-export function kvsOf(result: ResponseOp | undefined): readonly KeyValue[] {
+export function rangeResult(result: ResponseOp | undefined): readonly KeyValue[] {
   return result?.response?.case === 'responseRange' ? result.response.value.kvs : [];
 }

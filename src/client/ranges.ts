@@ -16,14 +16,10 @@ export const ZERO_BYTE = Buffer.of(0);
  */
 export function prefixEnd(prefix: Bytes): Buffer {
   const end = Buffer.from(toBuffer(prefix));
-  for (let position = end.length - 1; position >= 0; position--) {
-    const byte = end[position] ?? 0;
-    if (byte < 0xff) {
-      end[position] = byte + 1;
-      return end.subarray(0, position + 1);
-    }
-  }
-  return ZERO_BYTE;
+  const position = end.findLastIndex((byte) => byte < 0xff);
+  if (position < 0) return ZERO_BYTE;
+  end[position] = end.readUInt8(position) + 1;
+  return end.subarray(0, position + 1);
 }
 
 /** Returns the range of all keys with this prefix. An empty prefix selects all keys. */

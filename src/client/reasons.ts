@@ -73,6 +73,6 @@ const REASONS = Object.keys(TEXTS) as readonly ClientErrorReason[];
  * Finds the reason in a member's error text. It matches substrings, because etcd adds a prefix to
  * some texts and an embedded member appends why it has no leader.
  */
-export function reasonOf(text: string): ClientErrorReason | null {
+export function findReason(text: string): ClientErrorReason | null {
   return REASONS.find((reason) => text.includes(TEXTS[reason])) ?? null;
 }

@@ -1,8 +1,8 @@
 import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { CLUSTER_CLIENT, ClusterClient, type ClusterClientOptions } from './cluster-client.js';
-import { type ChannelSecurity, GrpcChannel } from './grpc-channel.js';
-import { checkOptions } from './options.js';
-import { sourceOf, TLS, type TlsOptions } from './tls-options.js';
+import { checkOptions } from './errors.js';
+import { GrpcChannel } from './grpc-channel.js';
+import { createTlsSource, TLS, type TlsOptions } from './tls-options.js';
 
 /** The options of {@link RemoteClient}. */
 export interface RemoteClientOptions extends ClusterClientOptions {
@@ -36,19 +36,11 @@ export class RemoteClient extends ClusterClient {
   constructor(options: RemoteClientOptions) {
     checkOptions('RemoteClient', options, REMOTE_CLIENT);
     const { endpoints = [], tls = null, ...others } = options;
-    const security = tls && securityOf(tls);
+    checkOptions('tls', tls ?? {}, TLS);
+    const security = tls && { ...tls, source: createTlsSource(tls) };
     super(
       endpoints.map((endpoint) => new GrpcChannel(endpoint, security)),
       others,
     );
   }
-}
-
-function securityOf(tls: TlsOptions): ChannelSecurity {
-  checkOptions('tls', tls, TLS);
-  return {
-    source: sourceOf(tls),
-    verifies: tls.insecureSkipVerify !== true,
-    serverName: tls.serverName,
-  };
 }

@@ -43,7 +43,5 @@ export async function executeRepair(
     if (state.clusterId !== clusterId) return state;
     await clock.sleep(POLL_MS);
   }
-  throw new ClientError('CLIENT_TIMEOUT', 'the member has not repaired its cluster; see its log', {
-    endpoint: '',
-  });
+  throw new ClientError('CLIENT_TIMEOUT', 'the member has not repaired its cluster; see its log');
 }

@@ -7,7 +7,7 @@ import {
 } from '../rpc/generated/raftkv.status.js';
 import type { Input } from '../rpc/message.js';
 import type { Client } from './client.js';
-import { hasReason } from './errors.js';
+import { ignoreReason } from './errors.js';
 
 /** A multiple of the block size in src/kv/restore.ts, and within every member's receive limit. */
 export const PART_BYTES = 256 * 1024;
@@ -58,11 +58,11 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    return await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).then(
-      (response) => response.revision,
-      // Since BEGIN, only the restore could change whether calls need a user.
-      (thrown: Error) => (hasReason(thrown, 'USER_EMPTY') ? null : Promise.reject(thrown)),
+    // Since BEGIN, only the restore could change whether calls need a user.
+    const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
+      ignoreReason('USER_EMPTY'),
     );
+    return response?.revision ?? null;
   } catch (thrown) {
     // If this fails too, the lease expires.
     await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);

@@ -2,9 +2,7 @@ import { is, type Rules } from '../lib/options.js';
 import {
   createMaterial,
   DEFAULT_RULES,
-  type NamedFile,
   TlsFileSource,
-  type TlsMaterial,
   type TlsSource,
 } from '../tls/certificate-files.js';
 import { ClientError } from './errors.js';
@@ -50,38 +48,35 @@ export const TLS: Rules<TlsOptions> = {
  * @param names the names of the options in errors
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
-export function sourceOf(
+export function createTlsSource(
   options: TlsOptions,
-  names: (option: string) => string = (option) => option,
+  names = (option: string) => option,
 ): TlsSource {
   const { ca, cert, key, caFile, certFile, keyFile } = options;
   const hasPem = (ca ?? cert ?? key) !== undefined;
   if (hasPem && (caFile ?? certFile ?? keyFile) !== undefined) {
-    throw refusal('give all of TLS as PEM, or all of it as files');
+    throw refusal('pass ca, cert and key either all as PEM or all as files');
   }
-  const [hasCert, hasKey] = [(cert ?? certFile) !== undefined, (key ?? keyFile) !== undefined];
-  if (hasCert !== hasKey) {
-    const [given, missing] = hasCert ? ['cert', 'key'] : ['key', 'cert'];
+  const describe = (option: string, path: string | undefined, pem: unknown) =>
+    (path ?? pem) === undefined ? null : { option: names(option), path: path ?? '(PEM)' };
+  const files = {
+    ca: describe('ca', caFile, ca),
+    cert: describe('cert', certFile, cert),
+    key: describe('key', keyFile, key),
+  };
+  if (Boolean(files.cert) !== Boolean(files.key)) {
+    const [given, missing] = files.cert ? ['cert', 'key'] : ['key', 'cert'];
     throw refusal(`${names(given)} is given without ${names(missing)}; give both`);
   }
-  const named = (option: string, path: string | undefined): NamedFile | null =>
-    path === undefined ? null : { option: names(option), path };
-  const pathOf = (pem: string | Uint8Array | undefined) =>
-    pem === undefined ? undefined : '(PEM)';
-  const files = {
-    ca: named('ca', caFile ?? pathOf(ca)),
-    cert: named('cert', certFile ?? pathOf(cert)),
-    key: named('key', keyFile ?? pathOf(key)),
-  };
   let opened: Promise<TlsSource> | null = null;
   const open = async (): Promise<TlsSource> => {
     if (!hasPem) return TlsFileSource.open(files, DEFAULT_RULES);
-    const bytes = { ca: bytesOf(ca), cert: bytesOf(cert), key: bytesOf(key) };
+    const bytes = { ca: pemBytes(ca), cert: pemBytes(cert), key: pemBytes(key) };
     const material = createMaterial(files, bytes, DEFAULT_RULES);
     return { current: () => Promise.resolve(material) };
   };
   return {
-    async current(): Promise<TlsMaterial> {
+    async current() {
       try {
         return await (await (opened ??= open())).current();
       } catch (thrown) {
@@ -93,9 +88,9 @@ export function sourceOf(
 }
 
 function refusal(message: string): ClientError {
-  return new ClientError('CLIENT_BAD_ENDPOINT', message, { endpoint: '' });
+  return new ClientError('CLIENT_BAD_ENDPOINT', message);
 }
 
-function bytesOf(pem: string | Uint8Array | undefined): Buffer | null {
+function pemBytes(pem: string | Uint8Array | undefined): Buffer | null {
   return pem === undefined ? null : Buffer.from(pem);
 }

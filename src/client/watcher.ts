@@ -1,7 +1,6 @@
 import { backoffMs } from '../lib/backoff.js';
 import { Condition } from '../lib/condition.js';
-import { asError } from '../lib/errors.js';
-import { onAnyAbort } from '../lib/on-abort.js';
+import { onAbort, onAnyAbort } from '../lib/on-abort.js';
 import {
   type WatchCreateRequest,
   WatchCreateRequest_FilterType,
@@ -48,9 +47,8 @@ const PAUSED = new Error('the application reads too slowly');
 /** A watch on a stream of its own. When the stream ends, opens the next one at another member. */
 export class ResumingWatcher implements Watcher {
   readonly created: Promise<number>;
-  readonly #calls: Calls;
   readonly #request: Input<WatchCreateRequest>;
-  readonly #reportsProgress: boolean;
+  /** Its reason is the error that the iteration throws after the unread responses, or null. */
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #stream: ChannelStream | null = null;
@@ -62,22 +60,18 @@ export class ResumingWatcher implements Watcher {
   #partial: KeyValueEvent[] = [];
   #unread: { readonly response: WatchResponse; readonly bytes: number }[] = [];
   #unreadBytes = 0;
-  #error: Error | null = null;
   #onCreated: (revision: number) => void = () => undefined;
 
   /** @param closed fires when the client is closed */
-  constructor(calls: Calls, closed: AbortSignal, key: Bytes, options: WatchRequestOptions) {
-    const {
-      rangeEnd = '',
-      startRevision = 0,
-      prevKv = false,
-      noPut = false,
-      noDelete = false,
-    } = options;
+  constructor(
+    private readonly calls: Calls,
+    closed: AbortSignal,
+    key: Bytes,
+    private readonly options: WatchRequestOptions,
+  ) {
+    const { rangeEnd = '', startRevision = 0, prevKv = false, noPut, noDelete } = options;
     const { NOPUT, NODELETE } = WatchCreateRequest_FilterType;
-    this.#calls = calls;
     this.#nextRevision = startRevision;
-    this.#reportsProgress = options.progressNotify ?? false;
     this.#request = {
       key: keyOf(key),
       rangeEnd: keyOf(rangeEnd),
@@ -90,9 +84,10 @@ export class ResumingWatcher implements Watcher {
     };
     this.created = new Promise((resolve, reject) => {
       this.#onCreated = resolve;
-      this.#over.signal.addEventListener('abort', () =>
-        reject(this.#error ?? aborted('', options.signal)),
-      );
+      onAbort(this.#over.signal, () => {
+        reject((this.#over.signal.reason as Error | null) ?? aborted('', options.signal));
+        this.#changed.notifyAll();
+      });
     });
     // Callers that do not await `created` get the error from the iteration.
     this.created.catch(() => undefined);
@@ -107,10 +102,11 @@ export class ResumingWatcher implements Watcher {
   /** Ends the iteration at once and discards unread responses. */
   close(): void {
     this.#unread = [];
-    this.#end(null);
+    this.#over.abort(null);
   }
 
-  async *[Symbol.asyncIterator](): AsyncGenerator<WatchResponse, void, undefined> {
+  async *[Symbol.asyncIterator](): AsyncGenerator<WatchResponse, void> {
+    const { signal } = this.#over;
     try {
       for (;;) {
         const next = this.#unread.shift();
@@ -118,12 +114,12 @@ export class ResumingWatcher implements Watcher {
           this.#unreadBytes -= next.bytes;
           if (this.#unread.length === 0) this.#changed.notifyAll();
           yield next.response;
-        } else if (!this.#over.signal.aborted) {
+        } else if (!signal.aborted) {
           await this.#changed.wait();
-        } else if (this.#error === null) {
+        } else if (signal.reason === null) {
           return;
         } else {
-          throw this.#error;
+          throw signal.reason;
         }
       }
     } finally {
@@ -140,9 +136,9 @@ export class ResumingWatcher implements Watcher {
       } catch (thrown) {
         if (thrown === PAUSED) while (this.#unread.length > 0) await this.#changed.wait();
         else if (canResumeAfter(thrown)) this.#failures++;
-        else this.#end(thrown);
+        else this.#over.abort(thrown);
       }
-      const { clock, random } = this.#calls;
+      const { clock, random } = this.calls;
       if (this.#failures > 1) {
         await clock.sleep(backoffMs(BACKOFF, this.#failures - 2, random), signal);
       }
@@ -153,14 +149,17 @@ export class ResumingWatcher implements Watcher {
   #follow(): Promise<void> {
     this.#partial = [];
     const value = { ...this.#request, startRevision: this.#nextRevision };
-    const onOpen = (stream: ChannelStream): void => {
-      stream.send(Watch.request.encode({ requestUnion: { case: 'createRequest', value } }));
-      this.#stream = stream;
-    };
+    const request = Watch.request.encode({ requestUnion: { case: 'createRequest', value } });
     const onMessage = (message: Buffer): void =>
       this.#onReply(Watch.response.decode(message), message.length);
-    return this.#calls
-      .stream(Watch, { signal: this.#over.signal }, onOpen, onMessage)
+    return this.calls
+      .stream(
+        Watch,
+        { signal: this.#over.signal },
+        request,
+        onMessage,
+        (stream) => (this.#stream = stream),
+      )
       .finally(() => (this.#stream = null));
   }
 
@@ -205,7 +204,7 @@ export class ResumingWatcher implements Watcher {
     // Ignore a member that lags behind.
     if (this.#partial.length > 0 || header.revision < this.#nextRevision - 1) return;
     if (!isRequested) this.#nextRevision = header.revision + 1;
-    if (isRequested || this.#reportsProgress) this.#deliver({ header, events: [] }, 0);
+    if (isRequested || this.options.progressNotify) this.#deliver({ header, events: [] }, 0);
   }
 
   /** @throws PAUSED */
@@ -214,14 +213,6 @@ export class ResumingWatcher implements Watcher {
     this.#unreadBytes += bytes + RESPONSE_BYTES;
     this.#changed.notifyAll();
     if (this.#unreadBytes > MAX_UNREAD_BYTES) throw PAUSED;
-  }
-
-  /** @param error the iteration throws it after the unread responses */
-  #end(error: unknown): void {
-    if (this.#over.signal.aborted) return;
-    this.#error = error === null ? null : asError(error);
-    this.#over.abort(null);
-    this.#changed.notifyAll();
   }
 }
 
@@ -233,10 +224,7 @@ function canResumeAfter(thrown: unknown): boolean {
 /** The error for a watch that the server has rejected or canceled. */
 function cancellation({ compactRevision, cancelReason }: WatchReply): ChannelError | ClientError {
   if (compactRevision !== 0 || cancelReason === EtcdError.compacted) {
-    return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, {
-      endpoint: '',
-      compactRevision,
-    });
+    return new ClientError('CLIENT_COMPACTED', EtcdError.compacted, { compactRevision });
   }
   // If the server gives no reason, the watch can be created again.
   if (cancelReason === '') {

@@ -30,8 +30,36 @@ export function checkArgument(what: string, value: unknown, expected: Rule): voi
 
 export const CALL: Rules<Call> = { signal: is.signal, timeoutMs: is.number };
 
+/** The rules for the arguments that many methods have. */
+const ARGUMENTS = {
+  key: is.bytes,
+  prefix: is.bytes,
+  name: is.string,
+  work: is.function,
+  change: is.function,
+  schedule: is.function,
+};
+
+type ArgumentName = keyof typeof ARGUMENTS;
+
+/**
+ * Checks the arguments and the options of a public method.
+ * @throws CoordinationError COORDINATION_BAD_ARGUMENT
+ */
+export function checkCall(
+  method: string,
+  args: Partial<Record<ArgumentName, unknown>>,
+  options?: unknown,
+  rules: Record<string, Rule> = CALL,
+): void {
+  for (const name of Object.keys(args) as ArgumentName[]) {
+    checkArgument(`the ${name} of ${method}`, args[name], ARGUMENTS[name]);
+  }
+  checkOptions(method, options, rules);
+}
+
 /** Returns a rule that accepts a key, or an object whose only property holds a key. */
-function keyOr(property: string): Rule {
+export function keyOr(property: string): Rule {
   return rule(`a string, a Uint8Array or { ${property} }`, (value) => {
     if (isBytes(value)) return true;
     if (!isObject(value) || Object.keys(value).join() !== property) return false;
@@ -40,4 +68,3 @@ function keyOr(property: string): Rule {
 }
 
 export const KEY_OR_PREFIX = keyOr('prefix');
-export const PREFIX_OR_KEY = keyOr('key');

@@ -1,14 +1,8 @@
-import type { Client } from '../client/client.js';
 import type { Clock } from '../lib/clock.js';
 import { Condition } from '../lib/condition.js';
 import type { Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { closed } from './errors.js';
-
-/** A lock, a leadership, a claim of `once`, a job, or the items of `assign`. */
-interface Held {
-  readonly name: string;
-}
 
 /**
  * Closes a coordinator in three steps:
@@ -25,33 +19,37 @@ export class Closing {
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
   readonly #ended = new AbortController();
-  readonly #held = new Set<Held>();
+  /** Fires with COORDINATION_CLOSED. */
+  readonly begun: AbortSignal = this.#begun.signal;
+  /** Fires with the same reason as `begun`. */
+  readonly ended: AbortSignal = this.#ended.signal;
+  /** The locks, leaderships, claims of `once`, jobs and assignments that step 2 waits for. */
+  readonly #held = new Set<{ readonly name: string }>();
   readonly #changed = new Condition();
 
   constructor(
-    private readonly client: Pick<Client, 'closed'>,
+    private readonly clientClosed: AbortSignal,
     private readonly clock: Clock,
     private readonly logger: Logger,
     private readonly graceMs: number,
   ) {}
 
-  /** Fires with COORDINATION_CLOSED. */
-  get begun(): AbortSignal {
-    return this.#begun.signal;
-  }
-
-  /** Fires with the same reason as `begun`. */
-  get ended(): AbortSignal {
-    return this.#ended.signal;
-  }
-
-  /** Makes step 2 wait for `held` until `over` fires, which means that it was released or lost. */
-  waitFor(held: Held, over: AbortSignal): void {
-    this.#held.add(held);
-    onAbort(over, () => {
+  /**
+   * Makes step 2 wait for `name` until its lease is closed or lost, or the returned function is
+   * called.
+   */
+  waitFor(name: string, leaseEnded: AbortSignal): () => void {
+    const held = { name };
+    const release = (): void => {
       this.#held.delete(held);
       this.#changed.notifyAll();
-    });
+    };
+    this.#held.add(held);
+    const removeListener = onAbort(leaseEnded, release);
+    return () => {
+      removeListener();
+      release();
+    };
   }
 
   /** Call it once. Never rejects. */
@@ -66,19 +64,11 @@ export class Closing {
   }
 
   async #untilReleased(): Promise<void> {
-    const over = new AbortController();
-    const giveUp = (): void => {
-      over.abort(null);
-      this.#changed.notifyAll();
-    };
-    void this.clock.sleep(this.graceMs, over.signal).then(giveUp);
+    const { clock, graceMs, clientClosed } = this;
     // Stop waiting if the client closes, because locks can then be neither renewed nor released.
-    const removeListener = onAbort(this.client.closed, giveUp);
-    while (this.#held.size > 0 && !over.signal.aborted) await this.#changed.wait();
-    removeListener();
-    over.abort(null);
-    if (this.#held.size === 0 || this.client.closed.aborted) return;
-    const fields = { holds: [...this.#held].map(({ name }) => name), closeGraceMs: this.graceMs };
+    await this.#changed.waitUntil(() => this.#held.size === 0, clock, graceMs, clientClosed);
+    if (this.#held.size === 0 || clientClosed.aborted) return;
+    const fields = { holds: [...this.#held].map(({ name }) => name), closeGraceMs: graceMs };
     this.logger.warn(fields, 'work has outlasted closeGraceMs and loses its locks');
   }
 }

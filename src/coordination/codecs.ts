@@ -1,5 +1,6 @@
 import { isUint8Array } from 'node:util/types';
-import { isObject, problemWith, rule } from '../lib/options.js';
+import { toBuffer } from '../client/ranges.js';
+import { isObject, rule } from '../lib/options.js';
 
 /**
  * Converts between values of the type `T` and stored bytes. The codec of a namespace decides the
@@ -72,18 +73,18 @@ export const text: Codec<string> = {
   encode(value) {
     if (typeof value === 'string') return value;
     throw new TypeError(
-      `expected a string, not ${typeOf(value)}; ` +
+      `expected a string, not ${describeType(value)}; ` +
         'for other values use namespace(prefix, { codec }) with json() or bytes',
     );
   },
-  decode: (stored) => utf8(stored),
+  decode: (stored) => toBuffer(stored).toString(),
 };
 
 /** Bytes, stored as they are. */
 export const bytes: Codec<Uint8Array> = {
   encode(value) {
     if (isUint8Array(value)) return value;
-    throw new TypeError(`expected a Uint8Array, not ${typeOf(value)}`);
+    throw new TypeError(`expected a Uint8Array, not ${describeType(value)}`);
   },
   decode: (stored) => stored,
 };
@@ -113,10 +114,12 @@ export function json<T = unknown>(): Codec<T>;
 export function json<Input, T extends Input>(schema: StandardSchema<Input, T>): Codec<T, Input>;
 export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): Codec<unknown> {
   if (schemas.length === 0) {
-    return { encode: stringify, decode: (stored) => JSON.parse(utf8(stored)) as unknown };
+    return { encode: stringify, decode: (stored) => JSON.parse(text.decode(stored)) as unknown };
   }
   const [schema] = schemas;
-  if (!isSchema(schema)) throw new TypeError(problemWith('the schema', schema, SCHEMA) ?? '');
+  if (!isSchema(schema)) {
+    throw new TypeError(`the schema must be a Standard Schema, not ${describeType(schema)}`);
+  }
   return {
     encode(value) {
       // Store the schema's output, because a default can be the current time or a random ID.
@@ -125,11 +128,9 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
       validate(schema, JSON.parse(stored));
       return stored;
     },
-    decode: (stored) => validate(schema, JSON.parse(utf8(stored))),
+    decode: (stored) => validate(schema, JSON.parse(text.decode(stored))),
   };
 }
-
-const SCHEMA = rule('a Standard Schema', isSchema);
 
 export const CODEC = rule('a codec, such as json(), or a Standard Schema', (value) => {
   const { encode, decode } = Object(value) as Partial<Codec<unknown>>;
@@ -171,15 +172,11 @@ function describeIssue({ message, path = [] }: SchemaIssue): string {
 
 function stringify(value: unknown): string {
   const stored = JSON.stringify(value) as string | undefined;
-  if (stored === undefined) throw new TypeError(`${typeOf(value)} has no JSON`);
+  if (stored === undefined) throw new TypeError(`${describeType(value)} cannot be written as JSON`);
   return stored;
 }
 
-function utf8(stored: Uint8Array): string {
-  return Buffer.from(stored.buffer, stored.byteOffset, stored.byteLength).toString('utf8');
-}
-
-function typeOf(value: unknown): string {
+function describeType(value: unknown): string {
   if (value === null) return 'null';
   return isUint8Array(value) ? 'bytes' : typeof value;
 }

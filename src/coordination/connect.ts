@@ -24,11 +24,12 @@ export interface ConnectOptions extends CoordinatorOptions {
   readonly signal?: AbortSignal;
 }
 
+const { endpoints, tls, auth, dialTimeoutMs } = REMOTE_CLIENT;
 const CONNECT: Rules<ConnectOptions> = {
-  endpoints: REMOTE_CLIENT.endpoints,
-  tls: REMOTE_CLIENT.tls,
-  auth: REMOTE_CLIENT.auth,
-  dialTimeoutMs: REMOTE_CLIENT.dialTimeoutMs,
+  endpoints,
+  tls,
+  auth,
+  dialTimeoutMs,
   signal: is.signal,
   ...COORDINATOR,
 };

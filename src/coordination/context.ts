@@ -1,6 +1,7 @@
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
-import type { CallOptions } from '../client/types.js';
+import type { ClientErrorReason } from '../client/reasons.js';
+import type { Bytes, CallOptions, GetRequestOptions, Txn, TxnResponse } from '../client/types.js';
 import type { Clock } from '../lib/clock.js';
 import type { Deadlines } from '../lib/deadlines.js';
 import type { Logger } from '../lib/logger.js';
@@ -9,6 +10,7 @@ import type { Random } from '../lib/random.js';
 import type { ProcessInfo } from '../lib/this-process.js';
 import type { Closing } from './closing.js';
 import { closed } from './errors.js';
+import { NamespacedClient } from './namespaced-client.js';
 import type { Call } from './types.js';
 
 /** The client and the settings that all recipes share. */
@@ -20,7 +22,7 @@ export interface Context {
   readonly clock: Clock;
   readonly random: Random;
   readonly process: ProcessInfo;
-  readonly logger: Pick<Logger, 'warn' | 'error'>;
+  readonly logger: Logger;
   readonly defaultTimeoutMs: number;
   readonly deadlines: Deadlines;
   readonly closing: Closing;
@@ -55,11 +57,17 @@ export function untilClosed(context: Context): Context {
   return { ...context, signal: context.closing.ended };
 }
 
+/** Returns the context for the keys below a prefix. */
+export function withPrefix(context: Context, prefix: string): Context {
+  if (prefix === '') return context;
+  const client = new NamespacedClient(context.client, prefix);
+  return { ...context, client, prefix: context.prefix + prefix };
+}
+
 /** One call of the application. Its requests share a timeout, and end when a signal fires. */
 export class Operation {
   /** Fires when the first of the operation's signals fires, with the same reason. */
   readonly signal: AbortSignal;
-  readonly #context: Context;
   readonly #deadline: number;
   readonly #removeListeners: (() => void) | undefined;
 
@@ -68,11 +76,10 @@ export class Operation {
    *   coordinator
    */
   constructor(
-    context: Context,
+    readonly context: Context,
     { signal, timeoutMs = context.defaultTimeoutMs }: Call,
     ...others: AbortSignal[]
   ) {
-    this.#context = context;
     this.#deadline = context.clock.now() + timeoutMs;
     // Hot path: most calls have no signal.
     if (signal === undefined && others.length === 0) {
@@ -86,7 +93,7 @@ export class Operation {
   }
 
   get leftMs(): number {
-    return this.#deadline - this.#context.clock.now();
+    return this.#deadline - this.context.clock.now();
   }
 
   /** Options for the next request. */
@@ -102,12 +109,45 @@ export class Operation {
     return { ...this.request, isIdempotent: true };
   }
 
+  /** Reads one key. `revision` is the revision of the cluster at that time. */
+  async get(key: Bytes, options?: GetRequestOptions) {
+    const { header, kvs } = await this.context.client.get(key, options, this.request);
+    return { kv: kvs[0], revision: header.revision };
+  }
+
+  txn(txn: Txn): Promise<TxnResponse> {
+    return this.context.client.txn(txn, this.request);
+  }
+
+  /** Sends a transaction that can be applied more than once. */
+  repeatableTxn(txn: Txn): Promise<TxnResponse> {
+    return this.context.client.txn(txn, this.repeatable);
+  }
+
+  /** Repeats `attempt` every `delayMs` while the cluster refuses it for this reason. */
+  async retryOn<T>(
+    reason: ClientErrorReason,
+    delayMs: number,
+    attempt: () => Promise<T>,
+  ): Promise<T> {
+    for (;;) {
+      try {
+        return await attempt();
+      } catch (thrown) {
+        if (!hasReason(thrown, reason) || this.leftMs <= delayMs) throw thrown;
+        await this.context.clock.sleep(delayMs, this.signal);
+      }
+    }
+  }
+
   /** Returns the error for the application: the abort reason if a signal fired, else `thrown`. */
   errorFor(thrown: unknown): unknown {
     if (!this.signal.aborted) return thrown;
-    const { reason } = this.signal as { readonly reason: unknown };
+    const reason: unknown = this.signal.reason;
     const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
-    return maybeApplied && reason === this.#context.signal.reason ? closed(true) : reason;
+    return maybeApplied && reason === this.context.signal.reason
+      ? closed('the coordinator', true)
+      : reason;
   }
 
   end(): void {
@@ -115,13 +155,15 @@ export class Operation {
   }
 }
 
+export type Task<T> = (operation: Operation) => Promise<T>;
+
 /**
  * Runs `work` with the timeout and the signal of the caller. Closing the coordinator ends it too.
  */
 export async function run<T>(
   context: Context,
   call: Call,
-  work: (operation: Operation) => Promise<T>,
+  work: Task<T>,
   ...signals: AbortSignal[]
 ): Promise<T> {
   const operation = new Operation(context, call, ...signals);
@@ -135,51 +177,56 @@ export async function run<T>(
   }
 }
 
-/** Runs `work` with a signal that fires after `ms`. The abort reason is the result of `error`. */
-export async function within<T>(
-  { clock, deadlines }: Context,
-  ms: number,
-  error: () => Error,
-  work: (late: AbortSignal) => Promise<T>,
-): Promise<T> {
-  if (ms <= 0) throw error();
-  const late = new AbortController();
-  const id = deadlines.add({ deadline: clock.now() + ms, onDeadline: () => late.abort(error()) });
+/** Runs `work` without a timeout, until a signal fires or the coordinator is closed. */
+export function runUntil<T>(context: Context, signals: AbortSignal[], work: Task<T>): Promise<T> {
+  return run(context, { timeoutMs: Infinity }, work, ...signals);
+}
+
+/** Calls `onDeadline` after `ms`. Returns a function that cancels the timer. */
+export function setTimer({ clock, deadlines }: Context, ms: number, onDeadline: () => void) {
+  const id = deadlines.add({ deadline: clock.now() + ms, onDeadline });
+  return () => deadlines.delete(id);
+}
+
+/** Like `run`, for work that yields values. It starts when the iteration starts. */
+export async function* runIterator<T>(
+  context: Context,
+  call: Call,
+  body: (operation: Operation) => AsyncIterable<T>,
+  ...signals: AbortSignal[]
+): AsyncGenerator<T, void> {
+  const operation = new Operation(context, call, ...signals);
   try {
-    return await work(late.signal);
+    operation.signal.throwIfAborted();
+    yield* body(operation);
+  } catch (thrown) {
+    throw operation.errorFor(thrown);
   } finally {
-    deadlines.delete(id);
+    operation.end();
   }
 }
 
 /**
- * Returns an iterable over the values of `body`, which starts when the iteration starts. The
- * iteration throws the reason of the caller's signal if that fires. It ends when the coordinator is
- * closed or `return()` is called, even while `body` is waiting.
+ * Returns an iterable over the values of `body`, which has no end of its own. The iteration throws
+ * the reason of the caller's signal if that fires. It ends when the coordinator is closed or
+ * `return()` is called, even while `body` is waiting.
  */
 export function iterate<T>(
   context: Context,
-  call: Call,
-  body: (operation: Operation) => AsyncGenerator<T, void, undefined>,
+  { signal }: Call,
+  body: (operation: Operation) => AsyncIterable<T>,
 ): AsyncIterable<T> {
-  const items = async function* (returned: AbortSignal): AsyncGenerator<T, void, undefined> {
-    const operation = new Operation(context, { ...call, timeoutMs: Infinity }, returned);
-    try {
-      operation.signal.throwIfAborted();
-      yield* body(operation);
-    } catch (thrown) {
-      const isClosed = context.signal.aborted && operation.signal.reason === context.signal.reason;
-      if (!returned.aborted && !isClosed) throw operation.errorFor(thrown);
-    } finally {
-      operation.end();
-    }
-  };
   return {
     [Symbol.asyncIterator]() {
       const returned = new AbortController();
-      const iterator = items(returned.signal);
+      const iterator = runIterator(context, { signal, timeoutMs: Infinity }, body, returned.signal);
       return {
-        next: () => iterator.next(),
+        next: () =>
+          iterator.next().catch((thrown) => {
+            const isClosed = context.signal.aborted && thrown === context.signal.reason;
+            if (!returned.signal.aborted && !isClosed) throw thrown;
+            return iterator.return();
+          }),
         return() {
           returned.abort(null);
           return iterator.return();
@@ -187,9 +234,4 @@ export function iterate<T>(
       };
     },
   };
-}
-
-/** Whether the error says that the lease does not exist. */
-export function isLeaseNotFound(thrown: unknown): boolean {
-  return hasReason(thrown, 'LEASE_NOT_FOUND');
 }

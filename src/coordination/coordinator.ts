@@ -1,34 +1,27 @@
 import type { Client } from '../client/client.js';
 import { BootClock, type Clock } from '../lib/clock.js';
 import { Deadlines } from '../lib/deadlines.js';
-import { formatPaddedId } from '../lib/ids.js';
 import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
 import { is, type Rules } from '../lib/options.js';
 import { type Random, SystemRandom } from '../lib/random.js';
 import { type ProcessInfo, thisProcess } from '../lib/this-process.js';
-import { CALL, checkArgument, checkOptions } from './arguments.js';
+import { checkArgument, checkCall, checkOptions } from './arguments.js';
 import { Closing } from './closing.js';
 import { CODEC, type Codec, type StandardSchema, text, toCodec } from './codecs.js';
-import { type Context, run, untilClosed } from './context.js';
+import { type Context, run, untilClosed, withPrefix } from './context.js';
 import {
   type DeleteResult,
-  get,
-  keys,
-  list,
+  KeyStore,
   type ListOptions,
-  put,
   type PutOptions,
   type PutResult,
   type ReadOptions,
-  remove,
-  scan,
-  update,
+  toArray,
 } from './kv.js';
 import { Lease } from './lease.js';
 import { coordinatorLogger } from './logger.js';
-import { NamespacedClient } from './namespaced-client.js';
-import { type AssignedItem, Assignment, type AssignOptions, itemKey } from './recipes/assign.js';
+import { type AssignedItem, Assignment, type AssignOptions } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
 import {
@@ -38,16 +31,14 @@ import {
   type LeaderTerm,
   type LeadOptions,
 } from './recipes/election.js';
-import { labelledHolder } from './recipes/holder.js';
+import { findHolder } from './recipes/find-holder.js';
 import { Job, type JobOptions } from './recipes/job.js';
 import type { Schedule } from './recipes/job-policy.js';
 import type { JobRun } from './recipes/job-run.js';
-import { JobKeys } from './recipes/job-state.js';
 import {
-  anyLockOf,
+  exclusiveLock,
   type Lock,
   lock,
-  lockHolder,
   type LockOptions,
   ReadWriteLock,
   Semaphore,
@@ -56,13 +47,14 @@ import {
   withLock,
 } from './recipes/lock.js';
 import { type LiveMap, mirror, type MirrorOptions } from './recipes/mirror.js';
-import { claimHolder, once, type OnceOptions, type OnceResult } from './recipes/once.js';
+import { once, type OnceOptions, type OnceResult } from './recipes/once.js';
 import { Queue } from './recipes/queue.js';
 import { register, type RegisterOptions, type Registration } from './recipes/registration.js';
 import { type SingleKey, watch, type WatchEvent, type WatchOptions } from './recipes/watch.js';
 import type { Claim } from './recipes/work.js';
+import { type ClusterStatus, readStatus } from './status.js';
 import { type Transaction, txn, type TxnResult } from './txn.js';
-import type { Call, Cancellable, ClusterStatus, Entry, Holder, Key, Prefix } from './types.js';
+import type { Call, Cancellable, Entry, Holder, Key, Prefix } from './types.js';
 
 /** The options of every coordinator. */
 export interface CoordinatorOptions {
@@ -126,7 +118,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
   checkOptions('a coordinator', settings, COORDINATOR);
   const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
   const logger = coordinatorLogger(clock, settings.logger);
-  const closing = new Closing(client, clock, logger, closeGraceMs);
+  const closing = new Closing(client.closed, clock, logger, closeGraceMs);
   const context: Context = {
     client,
     prefix: '',
@@ -141,24 +133,15 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
     additions: new Map(),
     recordLeases: new Set(),
   };
-  let end: Promise<void> | null = null;
-  let removeListener = (): void => undefined;
-  const close = async (): Promise<void> => {
-    await closing.run();
-    removeListener();
-    if (ownsClient) client.close();
-  };
-  const closeOnce = () => (end ??= close());
+  let end: Promise<void> | undefined;
+  const close = () =>
+    (end ??= closing.run().then(() => {
+      removeListener();
+      if (ownsClient) client.close();
+    }));
   // Without the client, no operation can finish.
-  removeListener = onAbort(client.closed, () => void closeOnce());
-  return new Coordinator(below(context, namespace), text, closeOnce);
-}
-
-/** The context for the keys below a prefix. */
-function below(context: Context, prefix: string): Context {
-  if (prefix === '') return context;
-  const client = new NamespacedClient(context.client, prefix);
-  return { ...context, client, prefix: context.prefix + prefix };
+  const removeListener = onAbort(client.closed, () => void close());
+  return new Coordinator(withPrefix(context, namespace), text, close);
 }
 
 /**
@@ -177,15 +160,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   /** For calls that wait, or start work that continues. They end when closing begins. */
   readonly #context: Context;
   /** For reads and writes, which remain available during the grace period of `close()`. */
-  readonly #keys: Context;
-  readonly #codec: Codec<T, Input>;
+  readonly #store: KeyStore<T, Input>;
   readonly #close: () => Promise<void>;
 
   /** @internal */
   constructor(context: Context, codec: Codec<T, Input>, close: () => Promise<void>) {
     this.#context = context;
-    this.#keys = untilClosed(context);
-    this.#codec = codec;
+    this.#store = new KeyStore(untilClosed(context), codec);
     this.#close = close;
   }
 
@@ -199,7 +180,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   get(key: Key, options?: ReadOptions): Promise<Entry<T> | undefined> {
-    return get(this.#keys, this.#codec, key, options);
+    return this.#store.get(key, options);
   }
 
   /**
@@ -210,18 +191,18 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * for (const { key, value } of await coordinator.list('services/')) console.log(key, value);
    * ```
    */
-  list(prefix: Key, options?: ListOptions): Promise<Entry<T>[]> {
-    return list(this.#keys, this.#codec, prefix, options);
+  async list(prefix: Key, options?: ListOptions): Promise<Entry<T>[]> {
+    return toArray(this.#store.entries('list', prefix, options));
   }
 
   /** Like {@link Coordinator.list}, but reads no values. */
-  keys(prefix: Key, options?: ListOptions): Promise<string[]> {
-    return keys(this.#keys, prefix, options);
+  async keys(prefix: Key, options?: ListOptions): Promise<string[]> {
+    return toArray(this.#store.keys(prefix, options));
   }
 
   /** Like {@link Coordinator.list}, but keeps only one page in memory. Use it with `for await`. */
   scan(prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
-    return scan(this.#keys, this.#codec, prefix, options);
+    return this.#store.entries('scan', prefix, options);
   }
 
   /**
@@ -236,14 +217,14 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   put(key: Key, value: Input, options?: PutOptions): Promise<PutResult> {
-    return put(this.#keys, this.#codec, key, value, options);
+    return this.#store.put(key, value, options);
   }
 
   /**
    * Deletes a key, or with `{ prefix }` all keys with that prefix. A missing key is not an error.
    */
   delete(key: Key | Prefix, call?: Call): Promise<DeleteResult> {
-    return remove(this.#keys, key, call);
+    return this.#store.delete(key, call);
   }
 
   /**
@@ -263,7 +244,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     change: (old: T | undefined) => Input | Promise<Input>,
     call?: Call,
   ): Promise<Entry<T>> {
-    return update(this.#keys, this.#codec, key, change, call);
+    return this.#store.update(key, change, call);
   }
 
   /**
@@ -280,12 +261,12 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   txn(transaction: Transaction<Input>, call?: Call): Promise<TxnResult<T>> {
-    return txn(this.#keys, this.#codec, transaction, call);
+    return txn(this.#store, transaction, call);
   }
 
   /** Returns the counter that is stored in this key. */
   counter(key: string): Counter {
-    return new Counter(this.#keys, key);
+    return new Counter(this.#store.context, key);
   }
 
   /**
@@ -301,7 +282,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   watch(prefix: Key | SingleKey, options?: WatchOptions): AsyncIterable<WatchEvent<T>> {
-    return watch(this.#context, this.#codec, prefix, options);
+    return watch(this.#context, this.#store.codec, prefix, options);
   }
 
   /**
@@ -317,7 +298,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   mirror(prefix: Key, options?: MirrorOptions): Promise<LiveMap<T>> {
-    return mirror(this.#context, this.#codec, prefix, options);
+    return mirror(this.#context, this.#store.codec, prefix, options);
   }
 
   /**
@@ -326,13 +307,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    */
   async lease(ttlMs: number, call: Call = {}): Promise<Lease> {
     checkArgument('ttlMs of lease', ttlMs, is.positive);
-    checkOptions('lease', call, CALL);
-    return run(this.#context, call, (operation) => Lease.grant(this.#context, ttlMs, operation));
+    checkCall('lease', {}, call);
+    return run(this.#context, call, (operation) => Lease.grant(operation, ttlMs));
   }
 
   /** Writes a key that exists as long as this process runs, and restores it after an outage. */
   register(key: Key, value: Input, options?: RegisterOptions): Promise<Registration<Input>> {
-    return register(this.#context, this.#codec, key, value, options);
+    return register(this.#context, this.#store.codec, key, value, options);
   }
 
   /**
@@ -347,7 +328,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   lock(name: string, options?: LockOptions): Promise<Lock> {
-    return lock(this.#context, name, options);
+    return lock(this.#context, 'lock', exclusiveLock(name), options);
   }
 
   /**
@@ -458,20 +439,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * ```
    */
   async holder(name: string, call: Call = {}): Promise<Holder | undefined> {
-    checkArgument('the name of holder', name, is.string);
-    checkOptions('holder', call, CALL);
-    const context = this.#keys;
-    return run(context, call, async (operation) => {
-      let holder = await lockHolder(context, operation, anyLockOf(name));
-      holder ??= await claimHolder(context, operation, name);
-      // Try each slash as the separator, because both names and items can contain slashes.
-      for (const { index } of name.matchAll(/\//g)) {
-        const [recipe, part] = [name.slice(0, index), name.slice(index + 1)];
-        holder ??= await labelledHolder(context, operation, itemKey(recipe, part));
-        holder ??= await labelledHolder(context, operation, new JobKeys(recipe).runs + part);
-      }
-      return holder;
-    });
+    checkCall('holder', { name }, call);
+    return run(this.#store.context, call, (operation) => findHolder(operation, name));
   }
 
   /**
@@ -521,7 +490,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /** Returns the queue that is stored below `<name>/`. Its items use this namespace's codec. */
   queue(name: string): Queue<T, Input> {
-    return new Queue(this.#context, this.#codec, name);
+    return new Queue(this.#context, this.#store.codec, name);
   }
 
   /**
@@ -554,33 +523,17 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   ): Coordinator<T, Input> | Coordinator<U, UInput> {
     checkArgument('the prefix of namespace', prefix, is.string);
     checkOptions('namespace', options, { codec: is.defined(CODEC) });
-    const context = below(this.#context, prefix);
+    const context = withPrefix(this.#context, prefix);
     const close = () => Promise.resolve();
     return options?.codec === undefined
-      ? new Coordinator(context, this.#codec, close)
+      ? new Coordinator(context, this.#store.codec, close)
       : new Coordinator(context, toCodec(options.codec), close);
   }
 
   /** Returns the cluster status as one member sees it. It works even without a leader. */
   async status(call: Call = {}): Promise<ClusterStatus> {
-    checkOptions('status', call, CALL);
-    const { client } = this.#keys;
-    return run(this.#keys, call, async (operation) => {
-      const { members } = await client.memberList(operation.request);
-      const { header, leader: leaderId, raftTerm } = await client.status(operation.request);
-      return {
-        clusterId: formatPaddedId(header.clusterId),
-        leader: leaderId === 0n ? null : formatPaddedId(leaderId),
-        term: raftTerm,
-        revision: header.revision,
-        members: members.map(({ ID, name, clientURLs, isLearner }) => ({
-          id: formatPaddedId(ID),
-          name,
-          clientUrls: clientURLs,
-          isLearner,
-        })),
-      };
-    });
+    checkCall('status', {}, call);
+    return run(this.#store.context, call, readStatus);
   }
 
   /**

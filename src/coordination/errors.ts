@@ -58,10 +58,8 @@ export class CoordinationError extends RaftkvError {
 }
 
 /** @param maybeApplied whether a write had already been sent */
-export function closed(maybeApplied = false): CoordinationError {
-  return new CoordinationError('COORDINATION_CLOSED', 'the coordinator is closed', {
-    maybeApplied,
-  });
+export function closed(what = 'the coordinator', maybeApplied = false): CoordinationError {
+  return new CoordinationError('COORDINATION_CLOSED', `${what} is closed`, { maybeApplied });
 }
 
 export function timedOut(why: string): CoordinationError {
@@ -72,8 +70,11 @@ export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
 }
 
-export function hasCode(thrown: unknown, code: CoordinationErrorCode): thrown is CoordinationError {
-  return thrown instanceof CoordinationError && thrown.code === code;
+export function hasCode(
+  thrown: unknown,
+  ...codes: CoordinationErrorCode[]
+): thrown is CoordinationError {
+  return thrown instanceof CoordinationError && codes.includes(thrown.code);
 }
 
 export function badArgument(why: string): CoordinationError {

@@ -1,22 +1,30 @@
 import { ClientError } from '../client/errors.js';
-import { compare, kvsOf, opGet, opPut } from '../client/messages.js';
+import { rangeResult, opGet, opPut } from '../client/messages.js';
 import { pagesOf, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { is, type Rules } from '../lib/options.js';
-import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
-import type { Codec, Decoder, Encoder } from './codecs.js';
-import { type Context, Operation, run } from './context.js';
+import { CALL, checkArgument, checkCall, KEY_OR_PREFIX } from './arguments.js';
+import type { Codec } from './codecs.js';
+import { type Context, type Operation, run, runIterator } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
-import { grantOnce, LEASE, type Lease, leaseIdOf, rethrowAsLost, revoke } from './lease.js';
+import {
+  grantUnrenewed,
+  LEASE,
+  type Lease,
+  requireLeaseId,
+  rethrowAsLost,
+  revoke,
+} from './lease.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
 import {
   decodeValue,
   encodeValue,
   isCreatedAt,
+  isModifiedAt,
   keyText,
   prefixRange,
-  rangeOf,
   toEntry,
+  toRange,
 } from './values.js';
 
 /** The options of {@link Coordinator.get}. */
@@ -91,195 +99,139 @@ export interface DeleteResult {
 
 const DEFAULT_PAGE_SIZE = 1_000;
 
-export async function get<T>(
-  context: Context,
-  codec: Decoder<T>,
-  key: Key,
-  options: ReadOptions = {},
-): Promise<Entry<T> | undefined> {
-  checkArgument('the key of get', key, is.bytes);
-  checkOptions('get', options, READ);
-  const { serializable = false, revision = 0 } = options;
-  return run(context, options, async ({ request }) => {
-    const [kv] = (await context.client.get(key, { serializable, revision }, request)).kvs;
-    return kv && toEntry(kv, codec);
-  });
+/** Computes the new value of a key. `old` is undefined if the key does not exist. */
+type Change<T, Input> = (old: T | undefined) => Input | Promise<Input>;
+
+/** Reads and writes the keys of a namespace. {@link Coordinator} documents the methods. */
+export class KeyStore<T, Input> {
+  constructor(
+    readonly context: Context,
+    readonly codec: Codec<T, Input>,
+  ) {}
+
+  async get(key: Key, options: ReadOptions = {}): Promise<Entry<T> | undefined> {
+    checkCall('get', { key }, options, READ);
+    const { serializable = false, revision = 0 } = options;
+    const { kv } = await run(this.context, options, (operation) =>
+      operation.get(key, { serializable, revision }),
+    );
+    return kv && toEntry(kv, this.codec);
+  }
+
+  /** @param method the name of the public method, for errors */
+  entries(method: string, prefix: Key, options?: ListOptions): AsyncIterable<Entry<T>> {
+    checkCall(method, { prefix }, options, LIST);
+    return this.#readAll(prefix, (kv) => toEntry(kv, this.codec), options);
+  }
+
+  keys(prefix: Key, options?: ListOptions): AsyncIterable<string> {
+    checkCall('keys', { prefix }, options, LIST);
+    return this.#readAll(prefix, ({ key }) => key.toString(), options, true);
+  }
+
+  async put(key: Key, value: Input, options: PutOptions = {}): Promise<PutResult> {
+    checkCall('put', { key }, options, PUT);
+    const { lease, ttlMs } = options;
+    const bytes = encodeValue(key, value, this.codec);
+    if (ttlMs !== undefined && lease !== undefined) {
+      throw badArgument('a key can have only one lease: pass either ttlMs or lease');
+    }
+    return run(this.context, options, async (operation) => {
+      const leaseId =
+        ttlMs === undefined ? requireLeaseId(lease) : (await grantUnrenewed(operation, ttlMs)).ID;
+      try {
+        const { header } = await sendPut(operation, key, bytes, leaseId, options);
+        return { revision: header.revision };
+      } catch (thrown) {
+        // If the put may have been applied, revoking the lease would delete the key.
+        const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
+        if (ttlMs !== undefined && !maybeApplied) void revoke(this.context, leaseId);
+        return rethrowAsLost(thrown);
+      }
+    });
+  }
+
+  async delete(target: Key | Prefix, call: Call = {}): Promise<DeleteResult> {
+    checkArgument('the key of delete', target, KEY_OR_PREFIX);
+    checkCall('delete', {}, call);
+    const { key, rangeEnd } = toRange(target);
+    const { deleted, header } = await run(this.context, call, ({ request }) =>
+      this.context.client.del(key, { rangeEnd }, request),
+    );
+    return { deleted, revision: header.revision };
+  }
+
+  async update(key: Key, change: Change<T, Input>, call: Call = {}): Promise<Entry<T>> {
+    checkCall('update', { key, change }, call);
+    return run(this.context, call, (operation) => this.swap(operation, key, change));
+  }
+
+  /**
+   * Repeats a compare-and-swap until no other client has written in between. The key keeps its
+   * lease. Errors with `maybeApplied` are not retried, because `change` could be applied twice.
+   */
+  async swap(operation: Operation, key: Key, change: Change<T, Input>): Promise<Entry<T>> {
+    const { codec } = this;
+    let { kv: old } = await operation.get(key);
+    for (;;) {
+      const value = encodeValue(key, await change(old && decodeValue(old, codec)), codec);
+      const { succeeded, header, responses } = await operation.txn({
+        compare: [isModifiedAt(key, old?.modRevision)],
+        success: [opPut(key, value, { ignoreLease: old !== undefined })],
+        failure: [opGet(key)],
+      });
+      if (succeeded) {
+        const { revision: modRevision } = header;
+        const { createRevision = modRevision, version = 0, lease = 0n } = old ?? {};
+        const written = { key: toBuffer(key), value: toBuffer(value), lease };
+        return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
+      }
+      [old] = rangeResult(responses[0]);
+    }
+  }
+
+  /** Reads all pages at one revision: the requested revision, or else the first page's. */
+  #readAll<Item>(
+    prefix: Key,
+    toItem: (kv: KeyValue) => Item,
+    options: ListOptions = {},
+    keysOnly = false,
+  ): AsyncIterable<Item> {
+    const { context } = this;
+    const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, order } = options;
+    const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false } = options;
+    const { key, rangeEnd } = prefixRange(prefix);
+    // NONE returns keys in ascending order without the cost of sorting.
+    const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';
+    const range = { rangeEnd, revision, serializable, keysOnly, limit, sortOrder } as const;
+    return runIterator(context, options, async function* ({ request }) {
+      if (limit <= 0) return;
+      const pages = pagesOf(context.client, key, range, { ...request, timeoutMs }, pageSize);
+      for await (const { kvs } of pages) for (const kv of kvs) yield toItem(kv);
+    });
+  }
 }
 
-export async function list<T>(
-  context: Context,
-  codec: Decoder<T>,
-  prefix: Key,
-  options: ListOptions = {},
-): Promise<Entry<T>[]> {
-  checkListing('list', prefix, options);
-  return toArray(readAll(context, prefix, options, (kv) => toEntry(kv, codec)));
-}
-
-export async function keys(
-  context: Context,
-  prefix: Key,
-  options: ListOptions = {},
-): Promise<string[]> {
-  checkListing('keys', prefix, options);
-  const withoutValues = { ...options, keysOnly: true };
-  return toArray(readAll(context, prefix, withoutValues, ({ key }) => key.toString('utf8')));
-}
-
-export function scan<T>(
-  context: Context,
-  codec: Decoder<T>,
-  prefix: Key,
-  options: ListOptions = {},
-): AsyncIterable<Entry<T>> {
-  checkListing('scan', prefix, options);
-  return readAll(context, prefix, options, (kv) => toEntry(kv, codec));
-}
-
-function checkListing(owner: string, prefix: Key, options: ListOptions): void {
-  checkArgument(`the prefix of ${owner}`, prefix, is.bytes);
-  checkOptions(owner, options, LIST);
-}
-
-async function toArray<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
+export async function toArray<Item>(items: AsyncIterable<Item>): Promise<Item[]> {
   const all = [];
   for await (const item of items) all.push(item);
   return all;
 }
 
-/** Reads all pages at one revision: the requested revision, or else the first page's. */
-async function* readAll<Item>(
-  context: Context,
-  prefix: Key,
-  options: ListOptions & { readonly keysOnly?: boolean },
-  toItem: (kv: KeyValue) => Item,
-): AsyncGenerator<Item, void, undefined> {
-  const { pageSize = DEFAULT_PAGE_SIZE, limit = Infinity, keysOnly = false, order } = options;
-  const { timeoutMs = context.defaultTimeoutMs, revision = 0, serializable = false } = options;
-  if (limit <= 0) return;
-  const { key, rangeEnd } = prefixRange(prefix);
-  // NONE returns keys in ascending order without the cost of sorting.
-  const sortOrder = order === 'descending' ? 'DESCEND' : 'NONE';
-  const range = { rangeEnd, revision, serializable, keysOnly, limit, sortOrder } as const;
-  const operation = new Operation(context, options);
-  try {
-    operation.signal.throwIfAborted();
-    const call = { ...operation.request, timeoutMs };
-    for await (const { kvs } of pagesOf(context.client, key, range, call, pageSize)) {
-      for (const kv of kvs) yield toItem(kv);
-    }
-  } catch (thrown) {
-    throw operation.errorFor(thrown);
-  } finally {
-    operation.end();
-  }
-}
-
-export async function put<T>(
-  context: Context,
-  codec: Encoder<T>,
-  key: Key,
-  value: T,
-  options: PutOptions = {},
-): Promise<PutResult> {
-  checkArgument('the key of put', key, is.bytes);
-  checkOptions('put', options, PUT);
-  const { lease, ttlMs } = options;
-  const bytes = encodeValue(key, value, codec);
-  if (ttlMs !== undefined && lease !== undefined) {
-    throw badArgument('a key has one lease: give ttlMs or lease, not both');
-  }
-  return run(context, options, async (operation) => {
-    const leaseId =
-      ttlMs === undefined ? leaseIdOf(lease) : await grantOnce(context, ttlMs, operation);
-    try {
-      return await putOnce(context, operation, key, bytes, leaseId, options);
-    } catch (thrown) {
-      // If the put may have been applied, revoking the lease would delete the key.
-      const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
-      if (ttlMs !== undefined && !maybeApplied) void revoke(context, leaseId);
-      return rethrowAsLost(thrown);
-    }
-  });
-}
-
-async function putOnce(
-  { client }: Context,
-  { request }: Operation,
+async function sendPut(
+  operation: Operation,
   key: Key,
   value: Bytes,
   lease: bigint,
-  { ifRevision, ifAbsent = false }: PutOptions,
-): Promise<PutResult> {
-  if (!ifAbsent && ifRevision === undefined) {
-    return { revision: (await client.put(key, value, { lease }, request)).header.revision };
+  { ifRevision, ifAbsent }: PutOptions,
+) {
+  const compare = ifAbsent ? [isCreatedAt(key, 0)] : [];
+  if (ifRevision !== undefined) compare.push(isModifiedAt(key, ifRevision));
+  if (compare.length === 0) {
+    return operation.context.client.put(key, value, { lease }, operation.request);
   }
-  const conditions = [
-    ...(ifAbsent ? [isCreatedAt(key, 0)] : []),
-    ...(ifRevision === undefined ? [] : [compare(key, 'modRevision', '=', ifRevision)]),
-  ];
-  const txn = { compare: conditions, success: [opPut(key, value, { lease })] };
-  const { header, succeeded } = await client.txn(txn, request);
-  if (succeeded) return { revision: header.revision };
-  const wanted = ifAbsent ? 'absent' : `at revision ${ifRevision}`;
-  throw new CoordinationError('COORDINATION_CONFLICT', `key ${keyText(key)} is not ${wanted}`);
-}
-
-export async function remove(
-  context: Context,
-  target: Key | Prefix,
-  call: Call = {},
-): Promise<DeleteResult> {
-  checkArgument('the key of delete', target, KEY_OR_PREFIX);
-  checkOptions('delete', call, CALL);
-  const { key, rangeEnd } = rangeOf(target);
-  const { deleted, header } = await run(context, call, ({ request }) =>
-    context.client.del(key, { rangeEnd }, request),
-  );
-  return { deleted, revision: header.revision };
-}
-
-export async function update<T, Input>(
-  context: Context,
-  codec: Codec<T, Input>,
-  key: Key,
-  change: (old: T | undefined) => Input | Promise<Input>,
-  call: Call = {},
-): Promise<Entry<T>> {
-  checkArgument('the key of update', key, is.bytes);
-  checkArgument('the change of update', change, is.function);
-  checkOptions('update', call, CALL);
-  return run(context, call, (operation) => swap(context, operation, codec, key, change));
-}
-
-/**
- * Repeats a compare-and-swap until no other client has written in between. The key keeps its lease.
- * Errors with `maybeApplied` are not retried, because `change` could be applied twice.
- */
-export async function swap<T, Input>(
-  { client }: Context,
-  operation: Operation,
-  codec: Codec<T, Input>,
-  key: Key,
-  change: (old: T | undefined) => Input | Promise<Input>,
-): Promise<Entry<T>> {
-  let [old] = (await client.get(key, {}, operation.request)).kvs;
-  for (;;) {
-    const value = encodeValue(key, await change(old && decodeValue(old, codec)), codec);
-    const { succeeded, header, responses } = await client.txn(
-      {
-        compare: [compare(key, 'modRevision', '=', old?.modRevision ?? 0)],
-        success: [opPut(key, value, { ignoreLease: old !== undefined })],
-        failure: [opGet(key)],
-      },
-      operation.request,
-    );
-    if (succeeded) {
-      const { revision: modRevision } = header;
-      const { createRevision = modRevision, version = 0, lease = 0n } = old ?? {};
-      const written = { key: toBuffer(key), value: toBuffer(value), lease };
-      return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
-    }
-    [old] = kvsOf(responses[0]);
-  }
+  const response = await operation.txn({ compare, success: [opPut(key, value, { lease })] });
+  if (response.succeeded) return response;
+  const expected = ifAbsent ? 'absent' : `at revision ${ifRevision}`;
+  throw new CoordinationError('COORDINATION_CONFLICT', `key ${keyText(key)} is not ${expected}`);
 }

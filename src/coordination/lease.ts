@@ -1,7 +1,8 @@
+import { hasReason } from '../client/errors.js';
 import { leaseLostChannel } from '../lib/diagnostics.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { rule } from '../lib/options.js';
-import { type Context, isLeaseNotFound, type Operation } from './context.js';
+import type { Context, Operation } from './context.js';
 import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
@@ -13,12 +14,12 @@ const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
 const RENEWAL_FRACTION = 1 / 3;
 /** The delay before the next attempt after a renewal failed and the client did not retry it. */
-const RETRY_PAUSE_MS = 100;
+const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
 
 /** The TTL of locks, elections and registrations. */
-export const DEFAULT_TTL_MS = 10_000;
+const DEFAULT_TTL_MS = 10_000;
 
 /** A lease that renews itself until it is closed or lost. Its keys end with it. */
 export class Lease implements AsyncDisposable {
@@ -44,7 +45,7 @@ export class Lease implements AsyncDisposable {
     grantedAt: number,
     name: string | undefined,
   ) {
-    this.#name = name;
+    this.#name = name && context.prefix + name;
     this.#context = context;
     this.leaseId = leaseId;
     this.id = formatPaddedId(leaseId);
@@ -57,23 +58,14 @@ export class Lease implements AsyncDisposable {
 
   /**
    * @param ttlMs rounded up to seconds, and to the server's minimum
-   * @param name the purpose of the lease, which appears in log messages
+   * @param name the key or the recipe that uses the lease, for log messages
    * @internal
    */
-  static async grant(
-    context: Context,
-    ttlMs: number,
-    operation: Operation,
-    name?: string,
-  ): Promise<Lease> {
+  static async grant(operation: Operation, ttlMs = DEFAULT_TTL_MS, name?: string): Promise<Lease> {
+    const { context } = operation;
     for (;;) {
       const grantedAt = context.clock.now();
-      // If the client repeats the request, unused leases can remain until they expire.
-      const { ID, TTL } = await context.client.leaseGrant(
-        secondsOf(ttlMs),
-        0n,
-        operation.repeatable,
-      );
+      const { ID, TTL } = await grantUnrenewed(operation, ttlMs);
       const isLate = context.clock.now() >= grantedAt + TTL * 1_000 * VALID_FRACTION;
       if (!isLate) return new Lease(context, ID, TTL, grantedAt, name);
       void revoke(context, ID);
@@ -140,6 +132,14 @@ export class Lease implements AsyncDisposable {
     if (leaseLostChannel.hasSubscribers) leaseLostChannel.publish({ lease: this.id, error });
   }
 
+  /**
+   * Marks the lease as lost if the error says that it does not exist.
+   * @internal
+   */
+  loseIfNotFound(thrown: unknown): void {
+    if (hasReason(thrown, 'LEASE_NOT_FOUND')) this.#onGone();
+  }
+
   #abort(reason: CoordinationError): void {
     this.#over.abort(reason);
     this.#context.deadlines.delete(this.#deadlineId);
@@ -151,17 +151,18 @@ export class Lease implements AsyncDisposable {
     // Send the revocation before the signal's listeners run, because another client may be waiting
     // for the keys of this lease.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
-    if (!wasLost) this.#abort(leaseLost(`lease ${this.id} was closed`));
     // Do not wait after a loss, because the cluster may be unavailable.
-    if (!wasLost) await revoked;
+    if (wasLost) return;
+    this.#abort(leaseLost(`lease ${this.id} was closed`));
+    await revoked;
   }
 
   async #renew(): Promise<void> {
     const { clock, client } = this.#context;
     const { signal } = this.#over;
-    for (let pauseMs = 0; !signal.aborted; pauseMs = RETRY_PAUSE_MS) {
+    for (let delayMs = 0; !signal.aborted; delayMs = RETRY_DELAY_MS) {
       await clock.sleep(
-        Math.max(pauseMs, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION - clock.now()),
+        Math.max(delayMs, this.#renewedAt + this.#ttlMs * RENEWAL_FRACTION - clock.now()),
         signal,
       );
       const sentAt = clock.now();
@@ -175,22 +176,22 @@ export class Lease implements AsyncDisposable {
         this.#ttlMs = TTL * 1_000;
         this.#renewedAt = sentAt;
       } catch (thrown) {
-        if (isLeaseNotFound(thrown)) this.#onGone();
-        else this.#lastFailure = thrown;
+        this.#lastFailure = thrown;
+        this.loseIfNotFound(thrown);
       }
     }
   }
 
   #onGone(): void {
     this.#isGone = true;
-    this.lose(`lease ${this.id} has run out or was revoked`);
+    this.lose(`lease ${this.id} has expired or was revoked`);
   }
 }
 
 export const LEASE = rule('the result of lease()', (value) => value instanceof Lease);
 
 /** @throws CoordinationError COORDINATION_LEASE_LOST */
-export function leaseIdOf(lease: Lease | undefined): bigint {
+export function requireLeaseId(lease: Lease | undefined): bigint {
   lease?.throwIfLost();
   return lease?.leaseId ?? 0n;
 }
@@ -200,22 +201,21 @@ export function leaseIdOf(lease: Lease | undefined): bigint {
  * the same code whether the client or the server notices the loss.
  */
 export function rethrowAsLost(thrown: unknown): never {
-  throw isLeaseNotFound(thrown)
-    ? leaseLost('the lease has run out or was revoked', thrown)
+  throw hasReason(thrown, 'LEASE_NOT_FOUND')
+    ? leaseLost('the lease has expired or was revoked', thrown)
     : thrown;
 }
 
-export function secondsOf(ttlMs: number): number {
+export function toTtlSeconds(ttlMs: number): number {
   return Math.max(1, Math.ceil(ttlMs / 1_000));
 }
 
-/** Grants a lease that is not renewed. */
-export async function grantOnce(
-  context: Context,
-  ttlMs: number,
-  operation: Operation,
-): Promise<bigint> {
-  return (await context.client.leaseGrant(secondsOf(ttlMs), 0n, operation.repeatable)).ID;
+/**
+ * Grants a lease that is not renewed. If the client repeats the request, unused leases can remain
+ * until they expire.
+ */
+export function grantUnrenewed({ context, repeatable }: Operation, ttlMs: number) {
+  return context.client.leaseGrant(toTtlSeconds(ttlMs), 0n, repeatable);
 }
 
 /**

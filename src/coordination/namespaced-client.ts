@@ -14,16 +14,16 @@ import { KVService, type RequestOp, type ResponseOp } from '../rpc/generated/etc
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 
+/** The keys of a request, with one character per byte. */
 interface Range {
   readonly key?: string | undefined;
   readonly rangeEnd?: string | undefined;
 }
 
-/** The fields of KV responses that contain keys. */
+/** The fields of KV responses that contain keys. A coordinator asks for `prevKv` only in watches. */
 interface WithKeys {
+  readonly header?: unknown;
   readonly kvs?: readonly KeyValue[];
-  readonly prevKv?: KeyValue | undefined;
-  readonly prevKvs?: readonly KeyValue[];
   readonly responses?: readonly ResponseOp[];
 }
 
@@ -32,19 +32,20 @@ interface WithKeys {
  * removes it from responses.
  */
 export class NamespacedClient extends Client {
+  readonly closed: AbortSignal;
   readonly #prefix: string;
+  /** The end of the range that contains the whole namespace. */
+  readonly #end: string;
 
   /** @param prefix not empty */
   constructor(
     private readonly inner: Client,
-    prefix: Bytes,
+    prefix: string,
   ) {
     super();
+    this.closed = inner.closed;
     this.#prefix = keyOf(prefix);
-  }
-
-  get closed(): AbortSignal {
-    return this.inner.closed;
+    this.#end = keyOf(prefixEnd(prefix));
   }
 
   override close(): void {
@@ -59,22 +60,20 @@ export class NamespacedClient extends Client {
     if (method.service !== KVService.Range.service) {
       return this.inner.call(method, request, options);
     }
-    const below =
+    const prefixed =
       method.path === KVService.Txn.path
         ? this.#txn(request as Txn)
         : this.#range(request as Range);
-    return this.#strip(
-      await this.inner.call<Request, Response>(method, below as Input<Request>, options),
-    );
+    return this.#strip(await this.inner.call(method, prefixed as Input<Request>, options));
   }
 
   override watch(key: Bytes, { rangeEnd = '', ...options }: WatchRequestOptions = {}): Watcher {
     const range = this.#range({ key: keyOf(key), rangeEnd: keyOf(rangeEnd) });
-    const [from, end] = [range.key, range.rangeEnd].map((one = '') =>
-      Buffer.from(one, 'latin1'),
-    ) as [Buffer, Buffer];
-    const watcher = this.inner.watch(from, { ...options, rangeEnd: end });
-    const strip = (kv: KeyValue): KeyValue => this.#stripKey(kv);
+    const watcher = this.inner.watch(Buffer.from(range.key, 'latin1'), {
+      ...options,
+      rangeEnd: Buffer.from(range.rangeEnd, 'latin1'),
+    });
+    const strip = this.#stripKey;
     return {
       created: watcher.created,
       requestProgress: () => watcher.requestProgress(),
@@ -95,15 +94,12 @@ export class NamespacedClient extends Client {
   /** Adds the prefix to a range. An unbounded range ends at the end of the namespace. */
   #range<T extends Range>(range: T): T {
     const { key = '', rangeEnd = '' } = range;
-    const end =
-      rangeEnd === '\0'
-        ? keyOf(prefixEnd(Buffer.from(this.#prefix, 'latin1')))
-        : this.#prefix + rangeEnd;
+    const end = rangeEnd === '\0' ? this.#end : this.#prefix + rangeEnd;
     return { ...range, key: this.#prefix + key, rangeEnd: rangeEnd === '' ? '' : end };
   }
 
   #txn({ compare = [], success = [], failure = [] }: Txn): Txn {
-    const below = ({ request }: Input<RequestOp>): Input<RequestOp> => {
+    const addPrefix = ({ request }: Input<RequestOp>): Input<RequestOp> => {
       if (request === undefined) return {};
       const { case: kind, value } = request;
       const changed = kind === 'requestTxn' ? this.#txn(value) : this.#range(value);
@@ -111,27 +107,21 @@ export class NamespacedClient extends Client {
     };
     return {
       compare: compare.map((one) => this.#range(one)),
-      success: success.map(below),
-      failure: failure.map(below),
+      success: success.map(addPrefix),
+      failure: failure.map(addPrefix),
     };
   }
 
-  #strip<T extends WithKeys>(response: T): T {
-    const { kvs, prevKv, prevKvs, responses } = response;
-    return {
-      ...response,
-      ...(kvs && { kvs: kvs.map((kv) => this.#stripKey(kv)) }),
-      ...(prevKv && { prevKv: this.#stripKey(prevKv) }),
-      ...(prevKvs && { prevKvs: prevKvs.map((kv) => this.#stripKey(kv)) }),
-      ...(responses && {
-        responses: responses.map(({ response: one }) => ({
-          response: one && { case: one.case, value: this.#strip(one.value) },
-        })),
-      }),
-    };
+  #strip<T extends WithKeys>(message: T): T {
+    if (message.kvs) return { ...message, kvs: message.kvs.map(this.#stripKey) };
+    const responses = message.responses?.map(({ response }) => ({
+      response: response && { case: response.case, value: this.#strip(response.value) },
+    }));
+    return responses ? { ...message, responses } : message;
   }
 
-  #stripKey(kv: KeyValue): KeyValue {
-    return { ...kv, key: kv.key.subarray(this.#prefix.length) };
-  }
+  readonly #stripKey = (kv: KeyValue): KeyValue => ({
+    ...kv,
+    key: kv.key.subarray(this.#prefix.length),
+  });
 }

@@ -1,13 +1,14 @@
-import { compare, kvsOf, opDelete, opGet, opPut, type Relation } from '../client/messages.js';
-import type { Txn, TxnResponse } from '../client/types.js';
-import { is, isObject, type Rule, type Rules } from '../lib/options.js';
-import { CALL, checkArgument, checkOptions, KEY_OR_PREFIX } from './arguments.js';
-import type { Codec, Decoder, Encoder } from './codecs.js';
-import { type Context, run } from './context.js';
+import { compare, rangeResult, opDelete, opGet, opPut, type Relation } from '../client/messages.js';
+import type { Txn } from '../client/types.js';
+import { is, type Rule, type Rules } from '../lib/options.js';
+import { checkArgument, checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
+import type { Encoder } from './codecs.js';
+import { run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
-import { LEASE, type Lease, leaseIdOf, rethrowAsLost } from './lease.js';
+import type { KeyStore } from './kv.js';
+import { LEASE, type Lease, requireLeaseId, rethrowAsLost } from './lease.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
-import { encodeValue, rangeOf, toEntry } from './values.js';
+import { encodeValue, toRange, toEntry } from './values.js';
 
 /**
  * Comparisons and operations that the cluster executes atomically. It is plain data: `then` is an
@@ -120,14 +121,13 @@ const OPERATIONS: Forms = {
 };
 
 export async function txn<T, Input>(
-  context: Context,
-  codec: Codec<T, Input>,
+  { context, codec }: KeyStore<T, Input>,
   transaction: Transaction<Input>,
   call: Call = {},
 ): Promise<TxnResult<T>> {
   checkArgument('the transaction', transaction, is.object);
   checkOptions('a transaction', transaction, TRANSACTION);
-  checkOptions('txn', call, CALL);
+  checkCall('txn', {}, call);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
   // A transaction without operations is serializable, so a member could compare stale keys. Adding
   // a read makes it linearizable.
@@ -139,12 +139,14 @@ export async function txn<T, Input>(
       ? [opGet(onlyCompared.key, { countOnly: true })]
       : failure.map((one) => toOperation(one, codec)),
   };
-  const response = await run(context, call, (operation) =>
-    context.client.txn(request, operation.request).catch(rethrowAsLost),
+  const { succeeded, header, responses } = await run(context, call, (operation) =>
+    operation.txn(request).catch(rethrowAsLost),
   );
-  const { succeeded, header } = response;
   try {
-    const results = onlyCompared ? [] : resultsOf(response, codec);
+    const results = (onlyCompared ? [] : responses).map((result) => ({
+      entries: rangeResult(result).map((kv) => toEntry(kv, codec)),
+      deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
+    }));
     return { succeeded, revision: header.revision, results };
   } catch (thrown) {
     const hasWritten = (succeeded ? success : failure).some((one) => !('get' in one));
@@ -154,27 +156,18 @@ export async function txn<T, Input>(
   }
 }
 
-function resultsOf<T>({ responses }: TxnResponse, codec: Decoder<T>): OperationResult<T>[] {
-  return responses.map((result) => ({
-    entries: kvsOf(result).map((kv) => toEntry(kv, codec)),
-    deleted: result.response?.case === 'responseDeleteRange' ? result.response.value.deleted : 0,
-  }));
-}
-
 /** @throws CoordinationError COORDINATION_BAD_ARGUMENT unless `part` has exactly one form */
 function checkForm(what: string, part: unknown, forms: Forms): void {
-  const found = Object.entries(forms).find(([name]) => isObject(part) && name in part);
-  if (found === undefined) {
+  const name = Object.keys(forms).find((form) => form in Object(part));
+  if (name === undefined)
     throw badArgument(`${what} needs one of ${Object.keys(forms).join(', ')}`);
-  }
-  const [name, rules] = found;
-  checkOptions(`${what} with ${name}`, part, rules);
+  checkCall(`${what} with ${name}`, {}, part, forms[name]);
 }
 
 function toCompare<T>(comparison: Comparison<T>, codec: Encoder<T>) {
   checkForm('a comparison', comparison, COMPARISONS);
   const { key } = comparison;
-  checkArgument('the key of a comparison', key, is.bytes);
+  checkCall('a comparison', { key });
   if ('exists' in comparison) {
     return compare(key, 'createRevision', comparison.exists ? '>' : '=', 0);
   }
@@ -191,8 +184,8 @@ function toOperation<T>(operation: TxnOperation<T>, codec: Encoder<T>) {
   checkForm('an operation', operation, OPERATIONS);
   if ('put' in operation) {
     const { put: key, value, lease } = operation;
-    return opPut(key, encodeValue(key, value, codec), { lease: leaseIdOf(lease) });
+    return opPut(key, encodeValue(key, value, codec), { lease: requireLeaseId(lease) });
   }
-  const { key, rangeEnd } = rangeOf('get' in operation ? operation.get : operation.delete);
+  const { key, rangeEnd } = toRange('get' in operation ? operation.get : operation.delete);
   return 'get' in operation ? opGet(key, { rangeEnd }) : opDelete(key, { rangeEnd });
 }

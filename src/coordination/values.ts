@@ -1,6 +1,6 @@
 import { compare } from '../client/messages.js';
 import { prefixRange } from '../client/ranges.js';
-import type { Bytes, GetRequestOptions, KeyValue } from '../client/types.js';
+import type { Bytes, KeyValue, Txn } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { isBytes } from '../lib/options.js';
@@ -13,7 +13,7 @@ export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {
   try {
     const stored = codec.encode(value);
     if (isBytes(stored)) return stored;
-    throw new TypeError('the codec has returned neither a string nor a Uint8Array');
+    throw new TypeError('the codec returned neither a string nor a Uint8Array');
   } catch (cause) {
     throw badValue(`the value for ${keyText(key)} cannot be encoded`, cause);
   }
@@ -37,7 +37,7 @@ function badValue(what: string, cause: unknown): CoordinationError {
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
 export function toEntry<T>(kv: KeyValue, codec: Decoder<T>): Entry<T> {
   const entry = {
-    key: kv.key.toString('utf8'),
+    key: kv.key.toString(),
     value: decodeValue(kv, codec),
     revision: kv.modRevision,
     createRevision: kv.createRevision,
@@ -55,21 +55,28 @@ export interface KeySelector {
 
 export { prefixRange };
 
-/** The options of a read of the `limit` oldest keys of a range. */
-export function oldestIn({ rangeEnd }: KeySelector, limit: number): GetRequestOptions {
-  return { rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit };
-}
-
 /** Converts `key` or `{ prefix }`. */
-export function rangeOf(keys: Key | Prefix): KeySelector {
+export function toRange(keys: Key | Prefix): KeySelector {
   return typeof keys === 'object' && 'prefix' in keys ? prefixRange(keys.prefix) : { key: keys };
 }
 
 export function keyText(key: Key): string {
-  return typeof key === 'string' ? key : Buffer.from(key).toString('utf8');
+  return typeof key === 'string' ? key : Buffer.from(key).toString();
 }
 
 /** Returns a comparison that holds if `key` has this create revision. 0 means that it is absent. */
 export function isCreatedAt(key: Bytes, revision: number) {
   return compare(key, 'createRevision', '=', revision);
+}
+
+/** Like `isCreatedAt`, for the revision of the last change. */
+export function isModifiedAt(key: Bytes, revision = 0) {
+  return compare(key, 'modRevision', '=', revision);
+}
+
+export type Operations = NonNullable<Txn['success']>;
+
+/** Returns a transaction that executes `success` if `key` has this create revision. */
+export function ifCreatedAt(key: Bytes, revision: number, ...success: Operations): Txn {
+  return { compare: [isCreatedAt(key, revision)], success };
 }

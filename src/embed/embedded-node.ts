@@ -1,22 +1,20 @@
 import { EventEmitter } from 'node:events';
 import { resolve } from 'node:path';
-import { ChannelError } from '../client/channel.js';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
-import { fromStatus } from '../client/errors.js';
+import { toClientError } from '../client/errors.js';
 import { executeRepair, planRepair } from '../client/repair.js';
 import { ConfigError } from '../config/errors.js';
 import {
   COORDINATOR,
-  Coordinator,
+  type Coordinator,
   type CoordinatorOptions,
   createCoordinator,
 } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
-import { asError } from '../lib/errors.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
 import { LOGGER, type Logger, toLogger } from '../lib/logger.js';
 import { onAbort } from '../lib/on-abort.js';
-import { is, optionsCheck, type Rules } from '../lib/options.js';
+import { is, optionsCheck, rule, type Rules } from '../lib/options.js';
 import { NodeError, type PackedError, unpackError } from './errors.js';
 import { LinkChannel } from './link-channel.js';
 import { MemberLink } from './member-link.js';
@@ -74,6 +72,13 @@ const checkOptions = optionsCheck((problem) => new ConfigError(problem));
 
 const READY: Rules<ReadyOptions> = { timeoutMs: is.number, signal: is.signal };
 
+const USER = is.defined(
+  rule(
+    'the name of a user (omit the option for all permissions)',
+    (value) => typeof value === 'string' && value !== '',
+  ),
+);
+
 const READY_TIMEOUT_MS = 30_000;
 const METRICS_TIMEOUT_MS = 5_000;
 /**
@@ -93,8 +98,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   readonly #clock = new BootClock();
   /** Aborted, with the reason, when the member has failed or the node is closed. */
   readonly #stopped: AbortController;
-  /** The channels of open coordinators and clients. */
-  readonly #open = new Map<LinkChannel, Coordinator | ClusterClient>();
+  /** The open clients, each with the coordinator that owns it. */
+  readonly #open = new Map<ClusterClient, Coordinator | null>();
   #leader: LeaderChange;
   #closing: Promise<void> | null = null;
 
@@ -110,7 +115,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#link = link;
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
-    this.#leader = leaderOf(link.state.status);
+    this.#leader = toLeaderChange(link.state.status);
     // Events are emitted in a separate event loop turn, so that a listener's error affects no call.
     link.on('change', () => this.#onChange());
     link.on('membership', (change) => setImmediate(() => this.emit('membership', change)));
@@ -119,7 +124,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /** The name of the member. */
   get name(): string {
-    return this.#link.state.status.name;
+    return this.status().name;
   }
 
   /**
@@ -127,12 +132,12 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * cluster joins again after its removal.
    */
   get id(): string {
-    return this.#link.state.status.id;
+    return this.status().id;
   }
 
   /** The id of the cluster: 16 hexadecimal digits. A repair changes it. */
   get clusterId(): string {
-    return this.#link.state.status.clusterId;
+    return this.status().clusterId;
   }
 
   /** The URLs for other clients, with the actual ports. Empty without `listenClientUrls`. */
@@ -174,17 +179,17 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
   coordinator(options: CoordinatorOptions & AsUser = {}): Coordinator {
-    checkOptions('coordinator', options, { ...COORDINATOR, user: is.anything });
-    const [user, rest] = splitUser(options);
-    const [channel, client] = this.#connect(user, {});
+    checkOptions('coordinator', options, { ...COORDINATOR, user: USER });
+    const { user, logger = this.#applicationLogger, ...rest } = options;
+    const client = this.#connect(user);
     const coordinator = createCoordinator({
       ...rest,
-      logger: rest.logger ?? this.#applicationLogger,
+      logger,
       client,
       clock: this.#clock,
       ownsClient: true,
     });
-    this.#open.set(channel, coordinator);
+    this.#open.set(client, coordinator);
     return coordinator;
   }
 
@@ -194,8 +199,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
   client(options: Pick<ClusterClientOptions, 'commandTimeoutMs'> & AsUser = {}): ClusterClient {
-    checkOptions('client', options, { commandTimeoutMs: is.number, user: is.anything });
-    return this.#connect(...splitUser(options))[1];
+    checkOptions('client', options, { commandTimeoutMs: is.number, user: USER });
+    const { user, ...rest } = options;
+    return this.#connect(user, rest);
   }
 
   /**
@@ -282,16 +288,16 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
       return (await channel.unary({ path, timeoutMs, signal }, Buffer.from(request))).toString();
     } catch (thrown) {
       signal.throwIfAborted();
-      if (!(thrown instanceof ChannelError)) throw thrown;
-      throw fromStatus(thrown.status, thrown.message, this.name, path !== METRICS);
+      throw toClientError(thrown, this.name, path !== METRICS);
     }
   }
 
   #onChange(): void {
-    const [known, now] = [this.#leader, leaderOf(this.status())];
+    const known = this.#leader;
+    const now = toLeaderChange(this.status());
     this.#leader = now;
-    const isNews = now.id !== known.id || (now.id !== null && now.term !== known.term);
-    if (isNews && !this.#stopped.signal.aborted) setImmediate(() => this.emit('leader', now));
+    const hasChanged = now.id !== known.id || (now.id !== null && now.term !== known.term);
+    if (hasChanged && !this.#stopped.signal.aborted) setImmediate(() => this.emit('leader', now));
   }
 
   #onFailed(cause: Error): void {
@@ -310,28 +316,26 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return new NodeError('NODE_NOT_READY', `not ready within ${timeoutMs} ms: ${why}`);
   }
 
-  #connect(user: string | undefined, options: ClusterClientOptions): [LinkChannel, ClusterClient] {
+  #connect(user: string | undefined, options?: ClusterClientOptions): ClusterClient {
     if (this.#closing) throw new NodeError('NODE_CLOSED', `node ${this.name} is closed`);
     const clock = this.#clock;
-    const channel: LinkChannel = new LinkChannel(this.#link, {
-      endpoint: this.name,
+    const channel = new LinkChannel(this.#link, { endpoint: this.name, clock, user });
+    const client = new ClusterClient([channel], {
+      ...options,
+      dialTimeoutMs: TAKEOVER_TIMEOUT_MS,
       clock,
-      user,
-      onClosed: () => this.#open.delete(channel),
     });
-    const dialTimeoutMs = TAKEOVER_TIMEOUT_MS;
-    const client = new ClusterClient([channel], { ...options, dialTimeoutMs, clock });
-    this.#open.set(channel, client);
-    return [channel, client];
+    this.#open.set(client, null);
+    onAbort(client.closed, () => this.#open.delete(client));
+    return client;
   }
 
   async #close(): Promise<void> {
     this.#stopped.abort(new NodeError('NODE_CLOSED', `node ${this.name} is closed`));
     this.#link.announceClose();
     // Coordinators wait for work, which can still use the clients, and then revoke their leases.
-    const coordinators = [...this.#open.values()].filter((open) => open instanceof Coordinator);
-    await Promise.all(coordinators.map((coordinator) => coordinator.close()));
-    for (const client of this.#open.values()) void client.close();
+    await Promise.all([...this.#open.values()].map(async (coordinator) => coordinator?.close()));
+    for (const client of this.#open.keys()) client.close();
     if (await this.#link.close(this.#stopTimeoutMs)) return;
     throw new NodeError(
       'NODE_CLOSE_TIMEOUT',
@@ -341,20 +345,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 }
 
-function leaderOf({ id, leader, term }: NodeStatus): LeaderChange {
+function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
   return { id: leader, isSelf: leader === id, term };
-}
-
-/** @throws ConfigError */
-function splitUser<T extends AsUser>(options: T): [user: string | undefined, Omit<T, 'user'>] {
-  const { user, ...rest } = options;
-  if ('user' in options && (typeof user !== 'string' || user === '')) {
-    const found = user === '' ? 'an empty string' : String(user);
-    throw new ConfigError(
-      `user: expected the name of a user, found ${found}; omit the option for all permissions`,
-    );
-  }
-  return [user, rest];
 }
 
 /**
@@ -393,8 +385,7 @@ export async function startNode(options: NodeOptions): Promise<EmbeddedNode> {
     const link = await MemberLink.open(plan, logger, signal);
     return new EmbeddedNode(link, config.shutdownGraceMs, stopped, options.logger && logger);
   });
-  const onError = (thrown: unknown): void =>
-    logger.error({ err: asError(thrown) }, 'failed to close the node');
+  const onError = (err: Error) => logger.error({ err }, 'failed to close the node');
   if (signal) onAbort(signal, () => void node.close().catch(onError));
   return node;
 }

@@ -24,7 +24,7 @@ export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
   destroy(): void;
 }
 
-export interface FrameSocketListener<Head> {
+interface FrameSocketListener<Head> {
   /** @param body a copy, which the listener may keep */
   onFrame(id: number, head: Head | null, body: Buffer): void;
   /** Must call `read` until it returns false, now or in later turns. Default: reads at once. */
@@ -39,9 +39,6 @@ export interface FrameSocketListener<Head> {
  * and bytes. Frames of one turn of the event loop are written together.
  */
 export class FrameSocket<Sent, Received> {
-  readonly #socket: ByteSocket;
-  readonly #clock: Clock;
-  readonly #listener: FrameSocketListener<Received>;
   /** The frames between #start and #end have not been written. */
   #output = EMPTY;
   #start = 0;
@@ -54,10 +51,11 @@ export class FrameSocket<Sent, Received> {
   #reading: 'idle' | 'scheduled' | 'paused' = 'idle';
   readonly #inputRead = new Condition();
 
-  constructor(socket: ByteSocket, clock: Clock, listener: FrameSocketListener<Received>) {
-    this.#socket = socket;
-    this.#clock = clock;
-    this.#listener = listener;
+  constructor(
+    private readonly socket: ByteSocket,
+    private readonly clock: Clock,
+    private readonly listener: FrameSocketListener<Received>,
+  ) {
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('drain', () => this.#openWindow());
     // 'close' follows. An error only means that the other side has ended.
@@ -72,7 +70,7 @@ export class FrameSocket<Sent, Received> {
 
   /** The number of bytes queued in this process because the other side is not reading. */
   get queuedBytes(): number {
-    return this.#socket.writableLength;
+    return this.socket.writableLength;
   }
 
   /** Copies `body`. Does nothing when the socket is closed. */
@@ -96,33 +94,33 @@ export class FrameSocket<Sent, Received> {
     this.#windowBytes += length;
     if (this.#isFlushDue) return;
     this.#isFlushDue = true;
-    this.#clock.defer(this.#endTurn);
+    this.clock.defer(this.#endTurn);
   }
 
   /** Closes the socket. Frames that do not fit into the buffer of the kernel are lost. */
   close(): void {
     this.#flush();
-    this.#socket.destroy();
+    this.socket.destroy();
   }
 
   readonly #endTurn = (): void => {
     this.#isFlushDue = false;
     this.#flush();
-    if (!this.#socket.writableNeedDrain) this.#openWindow();
+    if (!this.socket.writableNeedDrain) this.#openWindow();
   };
 
   #flush(): void {
     const frames = this.#output.subarray(this.#start, this.#end);
     this.#start = this.#end;
-    if (frames.length > 0 && this.#socket.writable) this.#socket.write(frames);
+    if (frames.length > 0 && this.socket.writable) this.socket.write(frames);
   }
 
   #openWindow(): void {
     // Wait for the end of the turn, so that a busy stream cannot monopolize the event loop.
-    if (this.#isFlushDue || !this.#socket.writable) return;
+    if (this.#isFlushDue || !this.socket.writable) return;
     const wasFull = this.isFull;
     this.#windowBytes = 0;
-    if (wasFull) this.#listener.onDrain?.();
+    if (wasFull) this.listener.onDrain?.();
   }
 
   /** Resolves when the frames that have arrived are delivered. The socket pauses until then. */
@@ -135,18 +133,18 @@ export class FrameSocket<Sent, Received> {
     this.#missingBytes -= chunk.length;
     if (this.#missingBytes > 0 || this.#reading !== 'idle') return;
     this.#reading = 'scheduled';
-    if (this.#listener.schedule) this.#listener.schedule(this.#read);
+    if (this.listener.schedule) this.listener.schedule(this.#read);
     else this.#read(ENDLESS);
     if (this.#reading !== 'scheduled') return;
     this.#reading = 'paused';
-    this.#socket.pause();
+    this.socket.pause();
   }
 
   /** @returns true if complete frames remain */
   readonly #read = (slice: Slice): boolean => {
     const input =
       this.#input.length === 1 ? (this.#input[0] as Buffer) : Buffer.concat(this.#input);
-    for (let at = 0; !this.#socket.destroyed;) {
+    for (let at = 0; !this.socket.destroyed;) {
       const leftBytes = input.length - at;
       const length = leftBytes < PREFIX_BYTES ? PREFIX_BYTES : input.readUInt32LE(at);
       if (leftBytes < length || (at > 0 && slice.isOver)) {
@@ -158,7 +156,7 @@ export class FrameSocket<Sent, Received> {
       this.#deliver(input, at, at + length);
       at += length;
     }
-    if (this.#reading === 'paused') this.#socket.resume();
+    if (this.#reading === 'paused') this.socket.resume();
     this.#reading = 'idle';
     this.#inputRead.notifyAll();
     return false;
@@ -172,6 +170,6 @@ export class FrameSocket<Sent, Received> {
     // Copy the body, because a view would keep the whole chunk in memory.
     const body = Buffer.allocUnsafe(end - bodyAt);
     input.copy(body, 0, bodyAt, end);
-    this.#listener.onFrame(input.readUIntLE(start + 8, 6), head, body);
+    this.listener.onFrame(input.readUIntLE(start + 8, 6), head, body);
   }
 }

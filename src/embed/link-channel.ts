@@ -1,3 +1,4 @@
+/* A node's end of its calls: a channel per client, and one connection for all of them. */
 import {
   type Channel,
   type ChannelCall,
@@ -5,13 +6,24 @@ import {
   type ChannelStream,
   type ChannelStreamListener,
 } from '../client/channel.js';
-import { aborted, ClientError } from '../client/errors.js';
+import { aborted, ClientError, unreachable } from '../client/errors.js';
 import type { Clock } from '../lib/clock.js';
 import { type Bounded, Deadlines } from '../lib/deadlines.js';
-import { onAbort, onAnyAbort } from '../lib/on-abort.js';
+import { onAbort } from '../lib/on-abort.js';
+import { SeededMap } from '../lib/seeded-map.js';
 import { type CallStatus, CANCELLED, DEADLINE_PASSED, TOO_MANY_REQUESTS } from '../rpc/handlers.js';
 import { EtcdError, Status } from '../rpc/status.js';
-import type { MemberConnection, Receiver } from './member-connection.js';
+import { type ByteSocket, FrameSocket } from './frames.js';
+import { type CallHead, type MemberHead, NO_CALL, type NodeHead } from './protocol.js';
+
+/** The status of the open calls when the connection ends. A write may have been applied. */
+const DISCONNECTED: CallStatus = { code: Status.UNAVAILABLE, message: EtcdError.stopped };
+
+/**
+ * A queue above this size means that the member has stopped reading requests, because its process
+ * is suspended or hangs.
+ */
+const MAX_QUEUED_BYTES = 256 * 1024 * 1024;
 
 /** Provides the current connection to a member. */
 export interface Link {
@@ -21,102 +33,79 @@ export interface Link {
   readonly obstacle?: string;
   /** The link will not connect again. */
   readonly isOver: boolean;
-  /** Resolves when `isDone` holds, the timeout expires, `signal` fires, or the link ends. */
-  until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void>;
+  /** Resolves when `isDone` holds, the timeout expires, a signal fires, or the link ends. */
+  until(
+    isDone: () => boolean,
+    timeoutMs: number,
+    ...signals: (AbortSignal | undefined)[]
+  ): Promise<void>;
 }
 
-export interface LinkChannelOptions {
+interface LinkChannelOptions {
   /** The name of the member in errors. */
   readonly endpoint: string;
   readonly clock: Clock;
   /** The user whose permissions apply. If undefined, calls have all permissions. */
   readonly user?: string | undefined;
-  readonly onClosed?: () => void;
 }
 
 /** The channel of one client to the member of a node. All channels share the node's connection. */
 export class LinkChannel implements Channel {
   readonly endpoint: string;
-  readonly #link: Link;
-  readonly #options: LinkChannelOptions;
   readonly #calls: Deadlines<OpenCall>;
-  readonly #closed = new AbortController();
-  #isClosed = false;
+  readonly #closer = new AbortController();
+  readonly #closed = this.#closer.signal;
 
-  constructor(link: Link, options: LinkChannelOptions) {
+  constructor(
+    private readonly link: Link,
+    private readonly options: LinkChannelOptions,
+  ) {
     this.endpoint = options.endpoint;
-    this.#link = link;
-    this.#options = options;
     this.#calls = new Deadlines(options.clock);
   }
 
   get isConnected(): boolean {
-    return !this.#isClosed && this.#link.connection !== null;
+    return !this.#closed.aborted && this.link.connection !== null;
   }
 
   /** Waits while another process takes the member over, or the member's process is suspended. */
   async ready(timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    if (!this.isConnected) {
-      const over = new AbortController();
-      const removeListeners = onAnyAbort([this.#closed.signal, signal], () => over.abort(null));
-      await this.#link.until(() => this.isConnected, timeoutMs, over.signal);
-      removeListeners();
-    }
+    const isConnected = () => this.isConnected;
+    if (!isConnected()) await this.link.until(isConnected, timeoutMs, signal, this.#closed);
     this.#requireConnection(signal);
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
     return new Promise((resolve, reject) => {
-      this.#start(call, { onMessage: resolve, onEnd: reject }, request);
+      this.stream(call, { onMessage: resolve, onEnd: reject }, request);
     });
   }
 
-  stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream {
-    try {
-      return this.#start(call, listener);
-    } catch (thrown) {
-      if (!(thrown instanceof ClientError || thrown instanceof ChannelError)) throw thrown;
-      const isCancelled = this.#isClosed || call.signal?.aborted === true;
-      const status = isCancelled ? Status.CANCELLED : Status.UNAVAILABLE;
-      let waiting: ChannelStreamListener | null = listener;
-      this.#options.clock.defer(() => waiting?.onEnd(new ChannelError(status, thrown.message)));
-      return { send: () => true, end: () => undefined, cancel: () => void (waiting = null) };
-    }
+  /** @param request makes the call unary */
+  stream(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): ChannelStream {
+    const connection = this.#requireConnection(call.signal);
+    return new OpenCall(connection, this.#calls, this.options, call, listener, request);
   }
 
   close(): void {
-    if (this.#isClosed) return;
-    this.#isClosed = true;
-    this.#closed.abort(null);
+    this.#closer.abort(null);
     for (const call of this.#calls.pending) call.cutOff(CANCELLED);
-    this.#options.onClosed?.();
-  }
-
-  /** @param request the request of a unary call, or undefined for a stream */
-  #start(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): OpenCall {
-    const connection = this.#requireConnection(call.signal);
-    if (connection.isOverloaded) throw errorOf(TOO_MANY_REQUESTS);
-    return new OpenCall(connection, this.#calls, this.#options, call, listener, request);
   }
 
   /** @throws ClientError when calls are not possible */
   #requireConnection(signal: AbortSignal | undefined): MemberConnection {
     const { endpoint } = this;
-    if (signal?.aborted === true) throw aborted(endpoint, signal);
-    if (this.#isClosed) {
-      throw new ClientError('CLIENT_ABORTED', 'the client is closed', { endpoint });
-    }
-    const { connection, isOver, obstacle = 'the member is not running' } = this.#link;
+    if (signal?.aborted) throw aborted(endpoint, signal);
+    if (this.#closed.aborted) throw aborted(endpoint);
+    const { connection, isOver, obstacle = 'the member is not running' } = this.link;
     if (connection !== null) return connection;
-    const details = { endpoint, retryable: true };
-    throw isOver
-      ? new ClientError('CLIENT_UNAVAILABLE', EtcdError.stopped, details)
-      : new ClientError('CLIENT_UNREACHABLE', obstacle, details);
+    if (!isOver) throw unreachable(endpoint, obstacle);
+    throw new ClientError('CLIENT_UNAVAILABLE', EtcdError.stopped, { endpoint, retryable: true });
   }
 }
 
 /** A call that the member, the caller, the deadline or the channel can end. */
-class OpenCall implements Receiver, ChannelStream, Bounded {
+class OpenCall implements ChannelStream, Bounded {
   readonly isUnary: boolean;
   readonly deadline: number;
   readonly #id: number;
@@ -152,7 +141,7 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
 
   onEnd(status: CallStatus | null): void {
     this.#release();
-    this.listener.onEnd(status && errorOf(status));
+    this.listener.onEnd(status && toChannelError(status));
   }
 
   onDeadline(): void {
@@ -160,11 +149,11 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
   }
 
   send(message: Uint8Array): boolean {
-    return this.connection.send(this.#id, message);
+    return this.connection.send(this.#id, null, message);
   }
 
   end(): void {
-    this.connection.halfClose(this.#id);
+    this.connection.send(this.#id, { kind: 'halfClose' });
   }
 
   cancel(): void {
@@ -184,6 +173,98 @@ class OpenCall implements Receiver, ChannelStream, Bounded {
   }
 }
 
-function errorOf({ code, message }: CallStatus): ChannelError {
+function toChannelError({ code, message }: CallStatus): ChannelError {
   return new ChannelError(code, message);
+}
+
+/** The frames of a member that belong to no call. */
+export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
+
+/** The connection of a node to one run of its member. */
+export class MemberConnection {
+  readonly closed: Promise<void>;
+  readonly #frames: FrameSocket<NodeHead, MemberHead>;
+  readonly #calls = new SeededMap<number, OpenCall>();
+  #lastId = NO_CALL;
+  #unaryCalls = 0;
+  /** In the `draining` phase, the member wants to stop and waits for unary calls to end. */
+  #phase: 'starting' | 'open' | 'draining' | 'over' = 'starting';
+
+  constructor(
+    socket: ByteSocket,
+    clock: Clock,
+    private readonly onNotice: (notice: Notice) => void,
+  ) {
+    this.closed = new Promise((resolve) => socket.once('close', resolve));
+    this.#frames = new FrameSocket(socket, clock, {
+      onFrame: (id, head, body) => this.#onFrame(id, head, body),
+      onClose: () => {
+        this.#phase = 'over';
+        for (const [id] of this.#calls) this.#remove(id)?.onEnd(DISCONNECTED);
+      },
+    });
+  }
+
+  get acceptsCalls(): boolean {
+    return this.#phase === 'open';
+  }
+
+  /**
+   * Returns the id of the call.
+   * @throws ChannelError if the member has stopped reading
+   */
+  start(head: CallHead, call: OpenCall, request?: Uint8Array): number {
+    if (this.#frames.queuedBytes > MAX_QUEUED_BYTES) throw toChannelError(TOO_MANY_REQUESTS);
+    const id = ++this.#lastId;
+    this.#calls.set(id, call);
+    if (call.isUnary) this.#unaryCalls++;
+    this.send(id, head, request);
+    return id;
+  }
+
+  /** Sends a frame. Returns false when the caller should wait. */
+  send(id: number, head: NodeHead | null, body?: Uint8Array): boolean {
+    this.#frames.send(id, head, body);
+    return !this.#frames.isFull;
+  }
+
+  /** Cancels a call. Its call is not called afterwards. */
+  cancel(id: number): void {
+    if (this.#remove(id)) this.send(id, { kind: 'cancel' });
+  }
+
+  close(): void {
+    this.#phase = 'over';
+    this.#frames.close();
+  }
+
+  #onFrame(id: number, head: MemberHead | null, body: Buffer): void {
+    if (head === null) {
+      const call = this.#calls.get(id);
+      if (call?.isUnary) this.#remove(id);
+      call?.onMessage(body);
+    } else if (head.kind === 'end') {
+      this.#remove(id)?.onEnd(head.status);
+    } else if (head.kind === 'stopping') {
+      this.#phase = 'draining';
+      this.#reportIfDrained();
+    } else {
+      if (head.kind === 'state' && this.#phase === 'starting') this.#phase = 'open';
+      this.onNotice(head);
+    }
+  }
+
+  #remove(id: number): OpenCall | undefined {
+    const call = this.#calls.get(id);
+    this.#calls.delete(id);
+    if (call?.isUnary) this.#unaryCalls--;
+    this.#reportIfDrained();
+    return call;
+  }
+
+  #reportIfDrained(): void {
+    if (this.#phase !== 'draining' || this.#unaryCalls > 0) return;
+    this.#phase = 'over';
+    this.send(NO_CALL, { kind: 'drained' });
+  }
 }

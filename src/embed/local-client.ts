@@ -1,13 +1,11 @@
 /* Lets a command reach an embedded member on this machine, which may have no client port. */
-import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
-import { type Link, LinkChannel } from './link-channel.js';
-import { MemberConnection } from './member-connection.js';
-import { connectPrivately, memberSocket } from './member-socket.js';
-import { temporaryDirectories } from './temporary-directory.js';
+import { type Link, LinkChannel, MemberConnection } from './link-channel.js';
+import { connectPrivately, hasEmbeddedMember, memberSocket } from './member-socket.js';
+import { NO_CALL } from './protocol.js';
+import { pathsIn, temporaryDirectories } from './temporary-directory.js';
 
 /** The interval at which a call checks whether the member accepts calls. */
 const POLL_MS = 5;
@@ -21,9 +19,10 @@ const NOT_JOINED =
 /** Creates a client with all permissions for the member in `dataDir`. */
 export function localClient(dataDir: string, options: ClusterClientOptions): ClusterClient {
   const link = new LocalLink(dataDir);
-  const onClosed = () => link.close();
-  const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock, onClosed });
-  return new ClusterClient([channel], options);
+  const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock });
+  const client = new ClusterClient([channel], options);
+  client.closed.addEventListener('abort', () => link.close());
+  return client;
 }
 
 /**
@@ -68,19 +67,12 @@ class LocalLink implements Link {
     this.#connection = new MemberConnection(socket, this.clock, ({ kind }) => {
       this.obstacle = kind === 'hello' ? NOT_JOINED : 'the member is stopping';
     });
-    this.#connection.announceCommand();
+    this.#connection.send(NO_CALL, { kind: 'command' });
     void this.#connection.closed.then(() => {
       this.#connection = null;
       this.obstacle = NOT_RUNNING;
     });
   }
-}
-
-/** Whether an application of this user runs a member in `dataDir`. */
-export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
-  const socket = await connectPrivately(memberSocket(dataDir));
-  socket?.destroy();
-  return socket !== null;
 }
 
 /**
@@ -90,9 +82,7 @@ export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
 export async function findTemporaryMember(): Promise<string> {
   const parent = temporaryDirectories();
   const running: string[] = [];
-  for (const name of await readdir(parent).catch(() => [])) {
-    if (await hasEmbeddedMember(join(parent, name))) running.push(join(parent, name));
-  }
+  for (const path of pathsIn(parent)) if (await hasEmbeddedMember(path)) running.push(path);
   if (running.length === 1) return running[0] as string;
   throw new ConfigError(
     running.length === 0

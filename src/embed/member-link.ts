@@ -1,18 +1,16 @@
 import { EventEmitter } from 'node:events';
-import { ConfigError } from '../config/errors.js';
 import { every, SystemClock } from '../lib/clock.js';
+import { Condition } from '../lib/condition.js';
 import { asError } from '../lib/errors.js';
 import { MAX_UNREACHABLE_MS } from '../lib/limits.js';
 import { LimitedLog, type Logger } from '../lib/logger.js';
-import { onAbort } from '../lib/on-abort.js';
 import { NodeError, unpackError } from './errors.js';
-import type { Link } from './link-channel.js';
-import { MemberConnection, type Notice } from './member-connection.js';
+import { type Link, MemberConnection, type Notice } from './link-channel.js';
 import { connectPrivately, memberSocket } from './member-socket.js';
 import { MemberThread } from './member-thread.js';
 import type { MemberPlan } from './node-options.js';
-import { type MemberState, PROTOCOL_VERSION, STATE_INTERVAL_MS } from './protocol.js';
-import { requireSameOptions } from './same-options.js';
+import { type MemberState, NO_CALL, STATE_INTERVAL_MS } from './protocol.js';
+import { requireSameMember } from './shared-nodes.js';
 import type { MembershipChange } from './status.js';
 
 /** The delay between connection attempts. */
@@ -37,16 +35,16 @@ interface LinkEvents {
  * A link has at most one connection and one thread. It starts neither after it has ended.
  */
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
-  readonly #plan: MemberPlan;
-  readonly #logger: Logger;
   readonly #log: LimitedLog;
   readonly #clock = new SystemClock();
   /** Aborted when the link has failed or is closed. */
   readonly #over = new AbortController();
+  readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
-  /** What the member has sent on this connection. */
-  #hello: { readonly pid?: number } | null = null;
-  #hasState = false;
+  /** The process of the member on this connection. */
+  #pid: number | undefined;
+  /** The member has sent `hello`, but no state yet. */
+  #isStarting = false;
   #silentIntervals = 0;
   /**
    * Why calls are not possible. It is empty from the time the member sends a state until it
@@ -58,12 +56,12 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #failure: Error | null = null;
   #isClosing = false;
 
-  private constructor(plan: MemberPlan, logger: Logger) {
+  private constructor(
+    private readonly plan: MemberPlan,
+    private readonly logger: Logger,
+  ) {
     super();
-    // Every call that waits for a connection adds a listener.
-    this.setMaxListeners(0);
-    this.#plan = plan;
-    this.#logger = logger;
+    this.on('change', () => this.#changed.notifyAll());
     this.#log = new LimitedLog(logger);
     this.#stayConnected().catch((thrown: unknown) => this.#fail(thrown));
   }
@@ -79,7 +77,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   ): Promise<MemberLink> {
     const link = new MemberLink(plan, logger);
     await link.until(() => link.#state !== null, Infinity, signal);
-    if (!link.isOver && signal?.aborted !== true) return link;
+    if (!link.isOver && !signal?.aborted) return link;
     await link.close(Infinity);
     throw link.#failure ?? signal?.reason;
   }
@@ -101,23 +99,18 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     return this.#over.signal.aborted;
   }
 
-  async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const done = new AbortController();
-    const check = (): void => {
-      if (this.isOver || isDone() || signal?.aborted) done.abort(null);
-    };
-    this.on('change', check);
-    const removeListener = signal && onAbort(signal, check);
-    check();
-    await this.#clock.sleep(timeoutMs, done.signal);
-    removeListener?.();
-    this.off('change', check);
+  until(
+    isDone: () => boolean,
+    timeoutMs: number,
+    ...signals: (AbortSignal | undefined)[]
+  ): Promise<void> {
+    return this.#changed.waitUntil(isDone, this.#clock, timeoutMs, this.#over.signal, ...signals);
   }
 
   /** Asks the member to wait for this node if it is about to stop. */
   announceClose(): void {
     this.#isClosing = true;
-    this.#connection?.announceClose();
+    this.#connection?.send(NO_CALL, { kind: 'closing' });
   }
 
   /**
@@ -130,7 +123,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const thread = this.#thread;
     if (thread === null) return true;
     const stopped = new AbortController();
-    const ended = thread.ended.catch((thrown: unknown) => {
+    const ended = thread.ended.catch((thrown) => {
       if (this.#failure === null) throw thrown;
     });
     const hasStopped = await Promise.race([
@@ -143,7 +136,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   async #stayConnected(): Promise<void> {
     while (!this.isOver) {
-      const socket = await connectPrivately(memberSocket(this.#plan.options.dataDir));
+      const socket = await connectPrivately(memberSocket(this.plan.options.dataDir));
       if (this.isOver) {
         socket?.destroy();
       } else if (socket === null) {
@@ -152,7 +145,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
         this.#connection = new MemberConnection(socket, this.#clock, (notice) =>
           this.#onNotice(notice),
         );
-        if (this.#isClosing) this.#connection.announceClose();
+        if (this.#isClosing) this.announceClose();
         const stopChecks = every(this.#clock, STATE_INTERVAL_MS, () => this.#checkMember());
         await this.#connection.closed;
         stopChecks();
@@ -168,21 +161,20 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
    * before the next check.
    */
   #checkMember(): void {
-    const { dataDir } = this.#plan.options;
-    const pid = this.#hello?.pid;
+    const { dataDir } = this.plan.options;
+    const pid = this.#pid;
     const isOwn = this.#thread !== null;
     // A member sends nothing while it starts. The process that runs it already has its log, so that
     // process needs no warning.
-    const isStarting = this.#hello !== null && !this.#hasState;
-    if (isStarting && isOwn) return;
+    if (this.#isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;
-    if (isStarting) {
-      const reason = `process ${String(pid)} starts the member; its log says why it waits`;
+    if (this.#isStarting) {
+      const reason = `process ${pid} is starting the member; its log says why it waits`;
       return this.#log.warn('start', { dataDir, reason }, WAITING);
     }
     const who = pid ? `process ${pid}, which runs the member,` : 'the process that runs the member';
-    const reason = `${who} does not answer; if it is suspended or hangs, continue or end it`;
+    const reason = `${who} does not answer; if it is suspended or hangs, resume or kill it`;
     this.#log.warn('silent', { dataDir, reason }, WAITING);
     this.#setUnavailable(reason);
     if (this.#state !== null || isOwn || intervals * STATE_INTERVAL_MS < MAX_UNREACHABLE_MS) return;
@@ -191,7 +183,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   #startThread(): MemberThread {
-    const thread = new MemberThread(this.#plan, this.#logger);
+    const thread = new MemberThread(this.plan, this.logger);
     thread.ended.then(
       () => (this.#thread = null),
       (thrown: unknown) => this.#fail(thrown),
@@ -203,17 +195,17 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#silentIntervals = 0;
     switch (notice.kind) {
       case 'hello':
-        this.#hello = notice;
+        this.#pid = notice.pid;
+        this.#isStarting = true;
         try {
-          requireSameVersion(notice.version, this.#plan.options.dataDir);
-          requireSameOptions(this.#plan.options, notice.options);
+          requireSameMember(this.plan.options, notice.options, notice.version);
         } catch (thrown) {
           this.#fail(thrown);
         }
         break;
       case 'state':
         this.#state = notice.state;
-        this.#hasState = true;
+        this.#isStarting = false;
         this.#obstacle = '';
         this.emit('change');
         break;
@@ -226,8 +218,9 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   #onDisconnected(): void {
-    this.#connection = this.#hello = null;
-    this.#hasState = false;
+    this.#connection = null;
+    this.#pid = undefined;
+    this.#isStarting = false;
     this.#silentIntervals = 0;
     this.#setUnavailable(NOT_STARTED);
   }
@@ -251,7 +244,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#end();
     // Log the failure in every process, because the application may have no `failed` listener. A
     // failed start is reported by `open` instead.
-    if (this.#state !== null) this.#logger.error({ err: this.#failure }, 'the member has failed');
+    if (this.#state !== null) this.logger.error({ err: this.#failure }, 'the member has failed');
   }
 
   #end(): void {
@@ -260,12 +253,4 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#thread?.stop();
     this.#onDisconnected();
   }
-}
-
-function requireSameVersion(version: number, dataDir: string): void {
-  if (version === PROTOCOL_VERSION) return;
-  throw new ConfigError(
-    `the member in ${dataDir} belongs to an incompatible release of raftkv; stop all processes ` +
-      'that use the directory, and use one release for all of them and their bundles',
-  );
 }

@@ -89,6 +89,13 @@ export async function connectPrivately(link: string): Promise<Socket | null> {
   }
 }
 
+/** Whether a process of this user runs a member in `dataDir`. */
+export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
+  const socket = await connectPrivately(memberSocket(dataDir));
+  socket?.destroy();
+  return socket !== null;
+}
+
 /**
  * Listens at `link`, and replaces what is there. If that path is too long, or its file system has
  * no sockets or no permissions, listens in a temporary directory and leaves a symbolic link.

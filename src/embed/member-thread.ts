@@ -10,7 +10,7 @@ import type { Logger } from '../lib/logger.js';
 import { startThread } from '../lib/threads.js';
 import { packError, unpackError } from './errors.js';
 import type { MemberPlan } from './node-options.js';
-import type { FromThread, LogLine, ThreadData, ToThread } from './protocol.js';
+import type { FromThread, ThreadData, ToThread } from './protocol.js';
 
 /** The file in the package that runs thread/main.ts when it is loaded in a worker thread. */
 const PROGRAM = 'dist/program/server.cjs';
@@ -47,7 +47,9 @@ export class MemberThread {
     worker.on('message', (message: FromThread) => {
       if (message.kind === 'log') {
         this.#send({ kind: 'logged' });
-        writeLine(logger, message.line);
+        const { level, fields, errors, message: text } = message.line;
+        for (const [key, error] of Object.entries(errors)) fields[key] = unpackError(error);
+        logger[level](fields, text);
       } else if (message.kind === 'discover') {
         if (typeof discover === 'function') void this.#discover(discover);
       } else {
@@ -89,12 +91,6 @@ export class MemberThread {
   #send(message: ToThread): void {
     this.#worker.postMessage(message);
   }
-}
-
-function writeLine(logger: Logger, { level, bindings, fields, errors, message }: LogLine): void {
-  for (const [key, error] of Object.entries(errors)) fields[key] = unpackError(error);
-  const target = Object.keys(bindings).length === 0 ? logger : logger.child(bindings);
-  target[level](fields, message);
 }
 
 /**

@@ -15,20 +15,20 @@ import { read, send, withinTime } from '../net/handshake.js';
 /** The file has three parts of this size. */
 const PART_BYTES = 16;
 
-function partsOf(file: Buffer) {
+function parsePipeFile(file: Buffer) {
   const part = (place: number) => file.subarray(place * PART_BYTES, (place + 1) * PART_BYTES);
   const path = `\\\\.\\pipe\\raftkv-${part(0).toString('hex')}`;
-  return { path, ofCaller: part(1), ofListener: part(2) };
+  return { path, callerPassword: part(1), listenerPassword: part(2) };
 }
 
 /** Resolves to null unless the process that has written `file` listens and answers. */
 export async function connectToPipe(file: string): Promise<Socket | null> {
   try {
-    const { path, ofCaller, ofListener } = partsOf(await readFile(file));
+    const { path, callerPassword, listenerPassword } = parsePipeFile(await readFile(file));
     const socket = connect({ path });
     return await withinTime(socket, async () => {
-      await send(socket, ofCaller);
-      await requirePassword(socket, ofListener);
+      await send(socket, callerPassword);
+      await requirePassword(socket, listenerPassword);
       return socket;
     });
   } catch {
@@ -42,11 +42,11 @@ export async function listenOnPipe(
   onConnection: (socket: Socket) => void,
 ): Promise<() => Promise<void>> {
   const content = randomBytes(3 * PART_BYTES);
-  const { path, ofCaller, ofListener } = partsOf(content);
+  const { path, callerPassword, listenerPassword } = parsePipeFile(content);
   const server = createServer((socket) => {
     const handshake = withinTime(socket, async () => {
-      await requirePassword(socket, ofCaller);
-      await send(socket, ofListener);
+      await requirePassword(socket, callerPassword);
+      await send(socket, listenerPassword);
     });
     handshake.then(
       () => (server.listening ? onConnection(socket) : socket.destroy()),

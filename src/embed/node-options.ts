@@ -150,7 +150,7 @@ export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
     listenPeerUrls: isAlone ? [] : advertised,
     listenClientUrls: [],
   };
-  return programConfig({ ...urls, ...others, name, initialCluster }, nameOf);
+  return programConfig({ ...urls, ...others, name, initialCluster }, optionName);
 }
 
 /** @throws ConfigError */
@@ -158,7 +158,7 @@ function requireKnown(options: object): void {
   const known: string[] = optionKeys.filter((key) => !OMITTED.includes(key as OmittedOption));
   const unknown = Object.keys(options).find((key) => !known.includes(key));
   if (unknown === undefined) return;
-  const hint = didYouMean(nameOf(unknown as OptionKey), [...known, ...Object.values(NAMES)]);
+  const hint = didYouMean(optionName(unknown as OptionKey), [...known, ...Object.values(NAMES)]);
   throw new ConfigError(`${unknown} is not an option of startNode${hint}`);
 }
 
@@ -179,7 +179,9 @@ function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedCo
   const join = hasDiscoverFunction ? undefined : discover;
   const values = { ...given, join, voters, zone, allowBootstrap };
   const nameInCluster = (key: OptionKey) =>
-    key === 'peerSecretFile' && given.peerSecretFile === undefined ? 'cluster.secret' : nameOf(key);
+    key === 'peerSecretFile' && given.peerSecretFile === undefined
+      ? 'cluster.secret'
+      : optionName(key);
   return programConfig(values, nameInCluster, { peerSecret: secret, hasDiscoverFunction });
 }
 
@@ -192,6 +194,6 @@ const NAMES: Partial<Record<OptionKey, string>> = {
   allowBootstrap: 'cluster.allowBootstrap',
 };
 
-function nameOf(key: OptionKey): string {
+function optionName(key: OptionKey): string {
   return NAMES[key] ?? key;
 }

@@ -87,8 +87,7 @@ export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 
 export interface LogLine {
   readonly level: LogLevel;
-  /** The merged arguments of all `child` calls. */
-  readonly bindings: Record<string, unknown>;
+  /** Includes the arguments of all `child` calls. */
   readonly fields: Record<string, unknown>;
   /** The fields whose values are errors. */
   readonly errors: Record<string, PackedError>;

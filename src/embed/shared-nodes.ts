@@ -1,6 +1,8 @@
 import { unlessAborted } from '../client/errors.js';
+import { ConfigError } from '../config/errors.js';
+import { isObject } from '../lib/options.js';
 import type { MemberPlan, SharedNodeOptions } from './node-options.js';
-import { requireSameOptions } from './same-options.js';
+import { PROTOCOL_VERSION } from './protocol.js';
 
 interface SharedNode<Node> {
   readonly options: SharedNodeOptions;
@@ -28,7 +30,7 @@ export async function shareNode<Node>(
   const nodes = (global[NODES] ??= new Map<string, SharedNode<Node>>());
   const { dataDir } = options;
   for (let shared = nodes.get(dataDir); shared; shared = nodes.get(dataDir)) {
-    requireSameOptions(options, shared.options);
+    requireSameMember(options, shared.options);
     // If the other call's start fails or is canceled, this call starts a node itself.
     const node = await unlessAborted(shared.node, signal).catch(() => null);
     signal?.throwIfAborted();
@@ -42,4 +44,52 @@ export async function shareNode<Node>(
   });
   nodes.set(dataDir, { options, node });
   return node;
+}
+
+/** Matches the options whose values must not appear in errors. */
+const SECRET = /secret/i;
+
+/**
+ * Checks that a node asks for the member that already runs in its data directory.
+ * @param version the protocol version of that member
+ * @throws ConfigError for another version, or one that names each option that differs
+ */
+export function requireSameMember(
+  own: SharedNodeOptions,
+  running: SharedNodeOptions,
+  version = PROTOCOL_VERSION,
+): void {
+  if (version !== PROTOCOL_VERSION) {
+    throw new ConfigError(
+      `the member in ${own.dataDir} belongs to an incompatible release of raftkv; stop all ` +
+        'processes that use the directory, and use one release for all of them and their bundles',
+    );
+  }
+  const here = new Map(flatten(own));
+  const there = new Map(flatten(running));
+  const differences: string[] = [];
+  for (const key of new Set([...here.keys(), ...there.keys()])) {
+    const [ours, theirs] = [here, there].map((values) => values.get(key) ?? 'not set');
+    // Do not compare `dataDir`, because two different paths can name the same directory.
+    if (ours === theirs || key === 'dataDir') continue;
+    differences.push(SECRET.test(key) ? key : `${key} (${ours} here, ${theirs} there)`);
+  }
+  if (differences.length === 0) return;
+  throw new ConfigError(
+    `the member in ${own.dataDir} already runs with other options: ${differences.join(', ')}; ` +
+      'use the same options, close all nodes of this directory first, or use another dataDir',
+  );
+}
+
+/**
+ * Yields each value as JSON with its path, such as `initialCluster.n1`. The JSON of a function is
+ * undefined, so functions are not compared.
+ */
+function* flatten(options: object, prefix = ''): Iterable<[string, string | undefined]> {
+  for (const [key, value] of Object.entries(options)) {
+    // Members of 0.3.0 send this option under its former name.
+    const path = prefix + (key === 'allowFounding' ? 'allowBootstrap' : key);
+    if (isObject(value)) yield* flatten(value, `${path}.`);
+    else yield [path, JSON.stringify(value)];
+  }
 }

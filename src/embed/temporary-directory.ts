@@ -7,16 +7,10 @@ import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
 import { mkdir, readdir, rename, rm } from 'node:fs/promises';
 import { tmpdir } from 'node:os';
-import { basename, dirname, join } from 'node:path';
+import { dirname, join } from 'node:path';
 import { ConfigError } from '../config/errors.js';
 import type { ServerConfig } from '../config/server-config.js';
-import {
-  connectPrivately,
-  makePrivate,
-  memberSocket,
-  nodesDirectory,
-  ownFile,
-} from './member-socket.js';
+import { hasEmbeddedMember, makePrivate, nodesDirectory, ownFile } from './member-socket.js';
 
 /**
  * Returns a path that is the same for all processes that would run the same member. It is short
@@ -48,11 +42,10 @@ function firstFolder(): string {
 
 /** The existing paths that `temporaryDirectories` may have returned. Other users may own them. */
 function existingFolders(): string[] {
-  const form = new RegExp(`^${basename(firstFolder())}(\\.\\d+)?$`);
-  return pathsIn(tmpdir()).filter((path) => form.test(basename(path)));
+  return pathsIn(tmpdir()).filter((path) => path.replace(/\.\d+$/, '') === firstFolder());
 }
 
-function pathsIn(directory: string): string[] {
+export function pathsIn(directory: string): string[] {
   try {
     return readdirSync(directory)
       .sort()
@@ -66,15 +59,13 @@ function pathsIn(directory: string): string[] {
 export async function unusedDirectories(): Promise<string[]> {
   const unused: string[] = [];
   for (const path of existingFolders().filter(ownFile).flatMap(pathsIn)) {
-    if (pathsIn(path).every((file) => file === lockOf(path))) continue;
-    const socket = await connectPrivately(memberSocket(path)).catch(() => null);
-    socket?.destroy();
-    if (socket === null) unused.push(path);
+    if (pathsIn(path).every((file) => file === lockFolder(path))) continue;
+    if (!(await hasEmbeddedMember(path).catch(() => false))) unused.push(path);
   }
   return unused;
 }
 
-function lockOf(dataDir: string): string {
+function lockFolder(dataDir: string): string {
   return dirname(nodesDirectory(dataDir));
 }
 
@@ -103,7 +94,7 @@ export async function removeTemporaryDirectory(
   for (const name of await readdir(dataDir)) {
     const path = join(dataDir, name);
     if (isKept(name)) kept.push(path);
-    else if (path !== lockOf(dataDir)) await rm(path, { recursive: true });
+    else if (path !== lockFolder(dataDir)) await rm(path, { recursive: true });
   }
   if (kept.length > 0) return kept;
   // Rename the directory atomically, because another process may recreate it at any time.

@@ -1,3 +1,6 @@
+import type { Clock } from './clock.js';
+import { onAnyAbort } from './on-abort.js';
+
 /** A condition variable: the caller waits for a notification, then checks its predicate again. */
 export class Condition {
   #waiters: (() => void)[] = [];
@@ -5,6 +8,25 @@ export class Condition {
   /** Resolves at the next notifyAll. Check the predicate again afterwards. */
   wait(): Promise<void> {
     return new Promise((resolve) => this.#waiters.push(resolve));
+  }
+
+  /** Resolves when `isDone` holds after a notification, the timeout expires, or a signal fires. */
+  async waitUntil(
+    isDone: () => boolean,
+    clock: Clock,
+    timeoutMs: number,
+    ...signals: (AbortSignal | undefined)[]
+  ): Promise<void> {
+    const over = new AbortController();
+    const giveUp = (): void => {
+      over.abort(null);
+      this.notifyAll();
+    };
+    void clock.sleep(timeoutMs, over.signal).then(giveUp);
+    const removeListeners = onAnyAbort(signals, giveUp);
+    while (!over.signal.aborted && !isDone()) await this.wait();
+    removeListeners();
+    over.abort(null);
   }
 
   /** Wakes all current waiters. */

@@ -3,9 +3,8 @@ import { MemoryBudget } from '../admission/memory-budget.js';
 import type { TurnScheduler } from '../admission/turn-scheduler.js';
 import type { LocalServices } from '../api/local-services.js';
 import type { ByteSocket } from '../embed/frames.js';
-import type { Link } from '../embed/link-channel.js';
-import { MemberConnection } from '../embed/member-connection.js';
-import { Session } from '../embed/thread/session.js';
+import { type Link, MemberConnection } from '../embed/link-channel.js';
+import { NodeSession } from '../embed/thread/session.js';
 import type { Clock } from '../lib/clock.js';
 
 /**
@@ -23,7 +22,7 @@ export class MemoryLink implements Link {
     const budget = new MemoryBudget({ scheduler });
     const socket = new MemorySocket(clock);
     // The socket's listeners keep the session alive.
-    new Session(socket.peer, { clock, services: () => services, budget: () => budget });
+    new NodeSession(socket.peer, { clock, services: () => services, budget: () => budget });
     this.connection = new MemberConnection(socket, clock, () => undefined);
   }
 

@@ -2,7 +2,15 @@ import assert from 'node:assert/strict';
 import { after, before, test, type TestContext } from 'node:test';
 import type { ClusterClient } from '../../src/client/cluster-client.js';
 import { ClientError, type ClientErrorCode } from '../../src/client/errors.js';
-import { compare, keyOf, kvsOf, opDelete, opGet, opPut, opTxn } from '../../src/client/messages.js';
+import {
+  compare,
+  keyOf,
+  rangeResult,
+  opDelete,
+  opGet,
+  opPut,
+  opTxn,
+} from '../../src/client/messages.js';
 import { prefixEnd } from '../../src/client/ranges.js';
 import type { KeyValueEvent, Watcher, WatchResponse } from '../../src/client/types.js';
 import { KVService, LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
@@ -107,14 +115,14 @@ export function clientContract(
     };
     const done = await client.txn(txn);
     assert.equal(done.succeeded, true);
-    assert.equal(kvsOf(done.responses[1])[0]?.value.toString(), 'x');
+    assert.equal(rangeResult(done.responses[1])[0]?.value.toString(), 'x');
     // An empty value differs from an absent one.
     assert.equal(
       (await client.txn({ compare: [compare(key, 'value', '=', '')] })).succeeded,
       false,
     );
     const [read, removed] = (await client.txn(txn)).responses;
-    assert.equal(kvsOf(read)[0]?.value.toString(), 'x');
+    assert.equal(rangeResult(read)[0]?.value.toString(), 'x');
     assert.ok(
       removed?.response?.case === 'responseDeleteRange' && removed.response.value.deleted === 1,
     );

@@ -104,9 +104,7 @@ for (const [when, end, status, code] of endings) {
     assert.deepEqual([heard, seen.events], [[status], ['call', 'cancel', 'cancel']]);
     if (code === undefined) return;
     await assert.rejects(call(ECHO), { code, maybeApplied: false });
-    opened.openStream();
-    await settle();
-    assert.deepEqual(heard, [status, status]);
+    assert.throws(opened.openStream, { code, maybeApplied: false });
   });
 }
 

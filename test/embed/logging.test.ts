@@ -31,9 +31,8 @@ test('log lines keep their bindings and errors, and survive values that cannot b
     .child({ a: 1 })
     .child({ b: 2 })
     .error({ err, callback() {} }, 'failed');
-  const { bindings, errors, fields } = lines[0] ?? assert.fail();
-  assert.deepEqual(bindings, { a: 1, b: 2 });
-  assert.match(String(fields['fields']), /callback/);
+  const { errors, fields } = lines[0] ?? assert.fail();
+  assert.match(String(fields['fields']), /a: 1, b: 2, callback/);
   const copy = unpackError(errors['err'] ?? assert.fail());
   assert.ok(copy instanceof MemberError && copy.cause instanceof RaftkvError);
   assert.deepEqual(

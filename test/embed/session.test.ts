@@ -17,7 +17,7 @@ import {
   type NodeHead,
 } from '../../src/embed/protocol.js';
 import { NodeServer } from '../../src/embed/thread/node-server.js';
-import { Session } from '../../src/embed/thread/session.js';
+import { NodeSession } from '../../src/embed/thread/session.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { ServerStream, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
@@ -45,7 +45,7 @@ async function connected(unary: UnaryHandler, stream: StreamHandler, budget = ne
   const { nodeSocket, memberSocket } = await socketPair();
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
   const services = new LocalServices([table], MIB, silentLogger);
-  const session = new Session(memberSocket, {
+  const session = new NodeSession(memberSocket, {
     clock,
     services: () => services,
     budget: () => budget,

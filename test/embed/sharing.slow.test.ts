@@ -120,7 +120,10 @@ test('a client with a user has only the permissions of that user', async () => {
   await root.put('a', 'b');
   await assert.rejects(node.client({ user: 'guest' }).get('a'), /permission denied/);
   for (const user of [undefined, null, ''] as unknown as string[]) {
-    const error = { code: 'CONFIG_INVALID', message: /^user: expected the name of a user/ };
+    const error = {
+      code: 'CONFIG_INVALID',
+      message: /^option user of \w+ must be the name of a user/,
+    };
     assert.throws(() => node.client({ user }), error);
     assert.throws(() => node.coordinator({ user }), error);
   }

@@ -1,6 +1,6 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { Client, credentials } from '@grpc/grpc-js';
-import { grpcTargetOf } from '../../client/grpc-resolver.js';
+import { toGrpcTarget } from '../../client/grpc-resolver.js';
 import { FLUSH_TRACES_MS } from '../../lib/limits.js';
 import { LimitedLog, type Logger } from '../../lib/logger.js';
 import { ExportTraceServiceRequest, type Span } from '../../rpc/generated/raftkv.otlp.js';
@@ -30,7 +30,7 @@ export class TraceExporter {
     private readonly resource: Readonly<Record<string, string>>,
     logger: Logger,
   ) {
-    this.#client = new Client(grpcTargetOf(address), credentials.createInsecure(), {
+    this.#client = new Client(toGrpcTarget(address), credentials.createInsecure(), {
       'grpc.enable_http_proxy': 0,
     });
     this.#log = new LimitedLog(logger);

@@ -1,6 +1,6 @@
 import { isatty } from 'node:tty';
 import type { ClusterClient } from '../../client/cluster-client.js';
-import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
+import { candidateKeys, readOldest } from '../../coordination/recipes/own-keys.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { KVService } from '../../rpc/generated/etcdserverpb.js';
@@ -25,7 +25,7 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
 
 /** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
 async function printOwner(client: ClusterClient, name: string, globals: Globals): Promise<boolean> {
-  const response = await readOldest(client, candidatesOf(name), 1);
+  const response = await readOldest(client, candidateKeys(name), 1);
   return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
 }
 

@@ -1,10 +1,9 @@
 import { opPut } from '../../client/messages.js';
-import { is } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { checkCall, checkOptions } from '../arguments.js';
 import { type Context, run, untilClosed } from '../context.js';
 import type { Call } from '../types.js';
-import { isCreatedAt } from '../values.js';
-import { WAIT, type WaitOptions, waitUntil } from './watch.js';
+import { ifCreatedAt } from '../values.js';
+import { WAIT, Wait, type WaitOptions } from './watch.js';
 
 /**
  * Blocks waiting clients until it is lifted. It is a key without a lease, so it remains after a
@@ -16,21 +15,19 @@ export class Barrier {
     private readonly context: Context,
     private readonly name: string,
   ) {
-    checkArgument('the key of barrier', name, is.string);
+    checkCall('barrier', { name });
   }
 
   /** Creates the key, unless it exists. */
   async hold(call: Call = {}): Promise<void> {
-    checkOptions('hold', call, CALL);
-    const txn = { compare: [isCreatedAt(this.name, 0)], success: [opPut(this.name, '')] };
-    await run(untilClosed(this.context), call, ({ repeatable }) =>
-      this.context.client.txn(txn, repeatable),
-    );
+    checkCall('hold', {}, call);
+    const txn = ifCreatedAt(this.name, 0, opPut(this.name, ''));
+    await run(untilClosed(this.context), call, (operation) => operation.repeatableTxn(txn));
   }
 
   /** Deletes the key, which lets all waiting clients continue. */
   async lift(call: Call = {}): Promise<void> {
-    checkOptions('lift', call, CALL);
+    checkCall('lift', {}, call);
     await run(untilClosed(this.context), call, ({ request }) =>
       this.context.client.del(this.name, {}, request),
     );
@@ -42,15 +39,11 @@ export class Barrier {
    */
   async wait(options: WaitOptions = {}): Promise<void> {
     checkOptions('wait', options, WAIT);
-    const { name } = this;
-    const awaited = {
-      what: `barrier ${name} was not lifted`,
-      range: { key: name },
-      filter: { noPut: true },
-    };
-    return waitUntil(this.context, options, awaited, async ({ request }) => {
-      const { header, kvs } = await this.context.client.get(name, {}, request);
-      return kvs.length === 0 ? { found: undefined } : { nothingAt: header.revision };
+    const { context, name: key } = this;
+    const wait = new Wait(context, options, `barrier ${key} was not lifted`);
+    await wait.untilFound({ key, noPut: true }, async (operation) => {
+      const { kv, revision } = await operation.get(key);
+      return kv ? { nothingAt: revision } : { found: null };
     });
   }
 }

@@ -1,17 +1,17 @@
 import { unlessAborted } from '../../client/errors.js';
 import { is } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { checkArgument, checkCall } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';
-import { type Context, type Operation, run, within } from '../context.js';
-import { timedOut } from '../errors.js';
-import { get, swap } from '../kv.js';
+import { type Context, run } from '../context.js';
+import { KeyStore } from '../kv.js';
 import type { Call } from '../types.js';
+import { Wait } from './watch.js';
 
 /** Safe integers as decimal text. */
 const DECIMAL: Codec<number> = {
   encode(value) {
     if (Number.isSafeInteger(value)) return String(value);
-    throw new RangeError(`${value} is no safe integer`);
+    throw new RangeError(`${value} is not a safe integer`);
   },
   decode(stored) {
     const digits = text.decode(stored);
@@ -25,13 +25,13 @@ const DECIMAL: Codec<number> = {
  * decimal text, regardless of the namespace's codec. Delete the key to reset it.
  */
 export class Counter {
-  readonly #context: Context;
+  readonly #store: KeyStore<number, number>;
   readonly #key: string;
 
   /** @internal */
   constructor(context: Context, key: string) {
-    checkArgument('the key of counter', key, is.string);
-    this.#context = context;
+    checkCall('counter', { name: key });
+    this.#store = new KeyStore(context, DECIMAL);
     this.#key = key;
   }
 
@@ -40,8 +40,8 @@ export class Counter {
    * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer
    */
   async get(call: Call = {}): Promise<number> {
-    checkOptions('get of a counter', call, CALL);
-    return (await get(this.#context, DECIMAL, this.#key, call))?.value ?? 0;
+    checkCall('get of a counter', {}, call);
+    return (await this.#store.get(this.#key, call))?.value ?? 0;
   }
 
   /**
@@ -55,29 +55,25 @@ export class Counter {
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkArgument('the amount of add', amount, is.integer);
-    checkOptions('add', call, CALL);
-    const context = this.#context;
+    checkCall('add', {}, call);
+    const { context } = this.#store;
     // Run additions one at a time. Only one of n concurrent swaps succeeds, so running them
     // concurrently would take n² requests.
     const { additions, prefix } = context;
     const id = prefix + this.#key;
     const earlier = additions.get(id);
     const adding = run(context, call, async (operation) => {
-      if (earlier !== undefined) await this.#waitFor(earlier, operation);
-      return swap(context, operation, DECIMAL, this.#key, (old = 0) => old + amount);
+      if (earlier !== undefined) {
+        const limits = { signal: operation.signal, waitMs: Math.round(operation.leftMs) };
+        const wait = new Wait(context, limits, `earlier additions to ${this.#key} did not end`);
+        await wait.forOthers(({ signal }) => unlessAborted(earlier, signal));
+      }
+      return this.#store.swap(operation, this.#key, (old = 0) => old + amount);
     });
     const ended = Promise.allSettled([earlier, adding]).then(() => {
       if (additions.get(id) === ended) additions.delete(id);
     });
     additions.set(id, ended);
     return (await adding).value;
-  }
-
-  #waitFor(earlier: Promise<void>, { signal, leftMs }: Operation): Promise<void> {
-    const message = `earlier additions to counter ${this.#key} have not ended within the timeout`;
-    const timeout = () => timedOut(message);
-    return within(this.#context, leftMs, timeout, (late) =>
-      run(this.#context, { signal }, (wait) => unlessAborted(earlier, wait.signal), late),
-    );
   }
 }

@@ -1,16 +1,14 @@
 import { opPut } from '../../client/messages.js';
-import type { KeyValueEvent } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
-import { onAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import { type Context, iterate, type Operation, run, untilClosed } from '../context.js';
+import { checkArgument, checkCall } from '../arguments.js';
+import { type Context, iterate, run, untilClosed } from '../context.js';
 import { leaseLost } from '../errors.js';
 import type { Call, Cancellable } from '../types.js';
-import { isCreatedAt, prefixRange } from '../values.js';
+import { ifCreatedAt } from '../values.js';
 import { acquire, exclusiveLock, type Lock } from './lock.js';
-import { candidatesOf, isOwn, readOldest } from './own-keys.js';
-import { untilEvent } from './watch.js';
+import { candidateKeys, readOldest } from './own-keys.js';
+import { newKeyFilter, untilEvent } from './watch.js';
 import { isAbort, supervise } from './work.js';
 
 /** The options of {@link Coordinator.lead}. */
@@ -34,24 +32,23 @@ export async function lead(
   work: (term: LeaderTerm) => void | Promise<void>,
   options: LeadOptions = {},
 ): Promise<void> {
-  checkArgument('the name of lead', name, is.string);
-  checkArgument('the second argument of lead', work, is.function);
-  checkOptions('lead', options, LEAD);
+  checkCall('lead', { name, work }, options, LEAD);
   // Throw if the coordinator is already closed. If `lead` resolved instead, a loop around it would
   // starve the event loop.
   context.signal.throwIfAborted();
   const { value = '', signal } = options;
   const isCancelled = (): boolean => context.signal.aborted || signal?.aborted === true;
   const subject = { election: context.prefix + name };
+  const wanted = { ...exclusiveLock(name), kind: 'term', value, stop: signal } as const;
   while (!isCancelled()) {
     let lock: Lock;
     try {
-      lock = await acquire(context, { ...exclusiveLock(name), kind: 'term', value }, options);
+      lock = await acquire(context, wanted, options);
     } catch (thrown) {
       if (isCancelled()) return;
       throw thrown;
     }
-    const term = new LeaderTerm(context, lock, options);
+    const term = new LeaderTerm(context, lock, value);
     try {
       const signals = { stop: term.signal, lost: lock.lease.signal };
       if (!term.signal.aborted) await supervise(context, subject, signals, () => work(term));
@@ -76,21 +73,15 @@ export class LeaderTerm {
   readonly token: number;
   readonly #context: Context;
   readonly #lock: Lock;
-  readonly #over = new AbortController();
   #value: string;
 
   /** @internal */
-  constructor(context: Context, lock: Lock, { value = '', signal }: LeadOptions) {
+  constructor(context: Context, lock: Lock, value: string) {
     this.name = lock.name;
     this.token = lock.token;
     this.#context = untilClosed(context);
     this.#lock = lock;
     this.#value = value;
-    const removeListener = signal && onAbort(signal, () => this.#over.abort(signal.reason));
-    onAbort(lock.signal, () => {
-      removeListener?.();
-      this.#over.abort(lock.signal.reason);
-    });
   }
 
   /** What observers see. */
@@ -103,9 +94,7 @@ export class LeaderTerm {
    * the signal of `lead` fires, and when the coordinator is closed.
    */
   get signal(): AbortSignal {
-    // Reading the lock's signal checks the clock, which may abort `#over`.
-    void this.#lock.signal;
-    return this.#over.signal;
+    return this.#lock.signal;
   }
 
   /** See {@link Lease.throwIfLost}. */
@@ -119,16 +108,11 @@ export class LeaderTerm {
    */
   async proclaim(value: string, call: Call = {}): Promise<void> {
     checkArgument('the value of proclaim', value, is.string);
-    checkOptions('proclaim', call, CALL);
+    checkCall('proclaim', {}, call);
     this.throwIfLost();
     const { key, token, lease } = this.#lock;
-    const txn = {
-      compare: [isCreatedAt(key, token)],
-      success: [opPut(key, value, { lease: lease.leaseId })],
-    };
-    const { succeeded } = await run(this.#context, call, ({ request }) =>
-      this.#context.client.txn(txn, request),
-    );
+    const txn = ifCreatedAt(key, token, opPut(key, value, { lease: lease.leaseId }));
+    const { succeeded } = await run(this.#context, call, (operation) => operation.txn(txn));
     if (!succeeded) throw leaseLost(`key ${key} was deleted`);
     this.#value = value;
   }
@@ -142,39 +126,30 @@ export interface ElectedLeader {
   readonly token: number;
 }
 
+/**
+ * Yields the leader, which is the owner of the oldest key. It can skip intermediate values, but
+ * never the latest.
+ */
 export function leader(
   context: Context,
   name: string,
   options: Cancellable = {},
 ): AsyncIterable<ElectedLeader | undefined> {
-  checkArgument('the name of leader', name, is.string);
-  checkOptions('leader', options, { signal: is.signal });
-  return iterate(context, options, (operation) => observe(context, operation, name));
-}
-
-/**
- * Yields the leader, which is the owner of the oldest key. It can skip intermediate values, but
- * never the latest.
- */
-async function* observe(
-  context: Context,
-  operation: Operation,
-  name: string,
-): AsyncGenerator<ElectedLeader | undefined, void, void> {
-  const candidates = candidatesOf(name);
-  /** The revision of the last yielded value. 0: no leader. */
-  let yielded: number | null = null;
-  for (;;) {
-    const { header, kvs } = await readOldest(context.client, candidates, 1, operation.request);
-    const [first] = kvs;
-    if (yielded !== (first?.modRevision ?? 0)) {
-      yield first && { value: first.value.toString('utf8'), token: first.createRevision };
+  checkCall('leader', { name }, options, { signal: is.signal });
+  const candidates = candidateKeys(name);
+  const newCandidate = newKeyFilter(candidates);
+  return iterate(context, options, async function* (operation) {
+    /** The revision of the last yielded value, or undefined if there was no leader. */
+    let yielded: number | undefined = 0;
+    for (;;) {
+      const { kvs, revision } = await readOldest(context.client, candidates, 1, operation.request);
+      const [first] = kvs;
+      if (yielded !== first?.modRevision) {
+        yield first && { value: first.value.toString(), token: first.createRevision };
+      }
+      yielded = first?.modRevision;
+      // The next candidate leads when the key of the leader is deleted.
+      await untilEvent(operation, revision + 1, first ? { key: first.key } : newCandidate);
     }
-    yielded = first?.modRevision ?? 0;
-    // The next candidate leads when the key of the leader is deleted.
-    const changed = first ? { key: first.key } : prefixRange(candidates.prefix);
-    const filter = { startRevision: header.revision + 1, noDelete: first === undefined };
-    const isWanted = ({ kv }: KeyValueEvent) => first !== undefined || isOwn(candidates, kv);
-    await untilEvent(context, operation, changed, filter, isWanted);
-  }
+  });
 }

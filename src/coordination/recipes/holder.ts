@@ -1,11 +1,13 @@
-import { ClientError, hasReason } from '../../client/errors.js';
+import { ignoreReason } from '../../client/errors.js';
 import { opPut } from '../../client/messages.js';
-import type { KeyValue, Txn } from '../../client/types.js';
+import type { KeyValue } from '../../client/types.js';
+import { RaftkvError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { dateOf } from '../../lib/this-process.js';
-import { type Context, type Operation, run } from '../context.js';
-import { CoordinationError } from '../errors.js';
+import { type Context, type Operation, run, type Task } from '../context.js';
+import { CoordinationError, hasCode } from '../errors.js';
 import type { Holder } from '../types.js';
+import type { Operations } from '../values.js';
 
 /*
  * A label says which process holds a lock, a term or a claim, and since when. It is a separate key,
@@ -17,10 +19,8 @@ import type { Holder } from '../types.js';
 /** How long a call may take after its timeout to look up the holder for its error. */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
-export type Operations = NonNullable<Txn['success']>;
-
 /** The value of a label. */
-export function labelOf({ process }: Context): string {
+export function createLabel({ process }: Context): string {
   const { host, pid } = process;
   return JSON.stringify({ host, pid, since: dateOf(process.unixMs()) });
 }
@@ -30,7 +30,7 @@ function labelKey(name: string, lease: bigint): string {
 }
 
 export function putLabel(context: Context, name: string, lease: bigint): Operations {
-  return [opPut(labelKey(name, lease), labelOf(context), { lease })];
+  return [opPut(labelKey(name, lease), createLabel(context), { lease })];
 }
 
 /**
@@ -41,50 +41,27 @@ export async function withLabel<T>(
   label: Operations,
   send: (label: Operations) => Promise<T>,
 ): Promise<T> {
-  try {
-    return await send(label);
-  } catch (thrown) {
-    if (!hasReason(thrown, 'PERMISSION_DENIED')) throw thrown;
-    return send([]);
-  }
+  return (await send(label).catch(ignoreReason('PERMISSION_DENIED'))) ?? send([]);
 }
 
 /** Reads a key. Returns undefined if it does not exist or the user may not read it. */
 export async function readIfPermitted(
-  { client }: Context,
-  { request }: Operation,
+  operation: Operation,
   key: string,
 ): Promise<KeyValue | undefined> {
-  try {
-    return (await client.get(key, {}, request)).kvs[0];
-  } catch (thrown) {
-    if (hasReason(thrown, 'PERMISSION_DENIED')) return undefined;
-    throw thrown;
-  }
+  return (await operation.get(key).catch(ignoreReason('PERMISSION_DENIED')))?.kv;
 }
 
 /** @param owner the key of the client that holds `name` */
 export async function readHolder(
-  context: Context,
   operation: Operation,
   name: string,
   owner: KeyValue,
 ): Promise<Holder> {
-  const label = await readIfPermitted(context, operation, labelKey(name, owner.lease));
-  return holderOf(owner, label);
+  return toHolder(owner, await readIfPermitted(operation, labelKey(name, owner.lease)));
 }
 
-/** The holder of a key whose own value is a label: a run of a job, or an item of `assign`. */
-export async function labelledHolder(
-  context: Context,
-  operation: Operation,
-  key: string,
-): Promise<Holder | undefined> {
-  const kv = await readIfPermitted(context, operation, key);
-  return kv === undefined || kv.lease === 0n ? undefined : holderOf(kv, kv);
-}
-
-function holderOf({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {
+export function toHolder({ createRevision, lease }: KeyValue, label?: KeyValue): Holder {
   const labelled = label && parseLabel(label.value.toString());
   return { token: createRevision, lease: formatPaddedId(lease), ...labelled };
 }
@@ -105,26 +82,24 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   }
 }
 
-/** Returns the text that follows "held by" in an error message. */
-function describeHolder({ host, pid, since, lease }: Holder): string {
-  return since === undefined
-    ? `the client with lease ${lease}`
-    : `process ${pid} on ${host} since ${since.toISOString()}`;
-}
-
-/** Adds the holder to a timeout error, if there is a holder and the cluster answers in time. */
-export async function withHolder(
+/**
+ * Rethrows an error. If it is a timeout, adds the holder to it, provided that there is a holder and
+ * the cluster answers in time.
+ */
+export async function rethrowWithHolder(
   context: Context,
-  timeout: CoordinationError,
-  find: (operation: Operation) => Promise<Holder | undefined>,
-): Promise<CoordinationError> {
-  try {
-    const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find);
-    if (holder === undefined) return timeout;
-    const message = `${timeout.message}: it is held by ${describeHolder(holder)}`;
-    return new CoordinationError(timeout.code, message, { retryable: true, holder });
-  } catch (thrown) {
-    if (thrown instanceof ClientError || thrown instanceof CoordinationError) return timeout;
-    throw thrown;
-  }
+  error: unknown,
+  find: Task<Holder | undefined>,
+): Promise<never> {
+  if (!hasCode(error, 'COORDINATION_TIMEOUT', 'COORDINATION_LOCK_TIMEOUT')) throw error;
+  const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find).catch((thrown) => {
+    throw thrown instanceof RaftkvError ? error : thrown;
+  });
+  if (holder === undefined) throw error;
+  const { host, pid, since, lease } = holder;
+  const who = since
+    ? `process ${pid} on ${host} since ${since.toISOString()}`
+    : `the client with lease ${lease}`;
+  const message = `${error.message}: it is held by ${who}`;
+  throw new CoordinationError(error.code, message, { retryable: true, holder });
 }

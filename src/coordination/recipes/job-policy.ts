@@ -5,6 +5,7 @@ import { dateOf } from '../../lib/this-process.js';
 import { badArgument, CoordinationError } from '../errors.js';
 import {
   type Cursor,
+  formatTime,
   type JobState,
   predatesRestore,
   type Reading,
@@ -21,6 +22,8 @@ import {
 const CHECKPOINT_MS = 10 * 60_000;
 /** The maximum number of failed ticks that a job keeps. They must fit into one transaction. */
 export const MAX_FAILED_TICKS = 100;
+export const NO_RESULT = 'its process ended or lost its lease';
+const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
 
 /**
  * Returns the first tick that is later than `after`, or null if there is none. All replicas must
@@ -39,38 +42,46 @@ export interface Policy {
 type Position = Omit<Cursor, 'clusterId'>;
 
 /** One decision, and the cursor after it. */
-export type Step = { readonly cursor: Position } & (
+export type Step = {
+  readonly cursor: Position;
+  /** Set if the step concerns one tick. */
+  readonly tick?: number;
+} & (
   | { readonly kind: 'checkpoint' }
   | { readonly kind: 'skip'; readonly first: number }
-  | { readonly kind: 'begin'; readonly tick: number; readonly attempt: number }
-  | { readonly kind: 'giveUp'; readonly tick: number; readonly record: TickRecord }
-  | { readonly kind: 'restore'; readonly ticks: readonly number[] }
+  | { readonly kind: 'begin'; readonly tick: number }
+  /** Without `tick`, it also removes all ticks that have begun. `what` describes `ticks`. */
+  | {
+      readonly kind: 'giveUp';
+      readonly ticks: number[];
+      readonly what: string;
+      readonly error: string;
+    }
 );
+
+export function describeRange(from: number, to: number): string {
+  return `the ticks from ${formatTime(from)} to ${formatTime(to)}`;
+}
 
 /**
  * Returns the first tick after `time`, or Infinity if the schedule has ended.
  * @throws CoordinationError COORDINATION_BAD_ARGUMENT if the schedule is faulty
  */
-function tickAfter(schedule: Schedule, time: number): number {
+export function tickAfter(schedule: Schedule, time: number): number {
   let tick: unknown;
   try {
     tick = schedule(dateOf(time));
   } catch (cause) {
-    const message = `the schedule has thrown: ${asError(cause).message}`;
+    const message = `the schedule threw an error: ${asError(cause).message}`;
     throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });
   }
   if (tick === null) return Infinity;
   if (isDate(tick) && tick.getTime() > time) return tick.getTime();
   const result = isDate(tick) ? tick.toJSON() : `a value of the type ${typeof tick}`;
   throw badArgument(
-    `the schedule must return a Date after ${dateOf(time).toISOString()} or null, not ${result}: ` +
+    `the schedule must return a Date after ${formatTime(time)} or null, not ${result}: ` +
       'compute the tick from the argument of the schedule, not from the current time',
   );
-}
-
-/** Whether `time` is a tick. Always false for a schedule that counts from the previous tick. */
-export function isOnSchedule(schedule: Schedule, time: number): boolean {
-  return tickAfter(schedule, time - 1) === time;
 }
 
 /** The first tick that has not begun. */
@@ -107,7 +118,7 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
 
 /** Groups the clock readings by host. A restarted replica has two until its old lease expires. */
 export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
-  return [...groupBy([...clocks.values()], ({ host }) => host).values()];
+  return [...groupBy(clocks.values(), ({ host }) => host).values()];
 }
 
 /**
@@ -123,7 +134,7 @@ export function agreedTime(state: JobState, now: number): number | undefined {
 }
 
 function reachedByMost(times: readonly number[]): number {
-  return [...times].sort((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
+  return times.toSorted((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
 }
 
 /** When this replica must publish its clock again: at each tick, and for each checkpoint. */
@@ -140,23 +151,32 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
 }
 
 /** Returns the step that gives up all ticks that may have run in history lost by a restore. */
-export function restoreStep({ schedule }: Policy, state: JobState, from: Position, time: number) {
+export function restoreStep(
+  { schedule }: Policy,
+  state: JobState,
+  from: Position,
+  time: number,
+): Step {
   const due = dueTicks(schedule, from, time, MAX_FAILED_TICKS);
   const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
   const cursor = { time, lastTick: due.at(-1) ?? from.lastTick };
-  return { kind: 'restore', ticks, cursor } satisfies Step;
+  let what = describeRange(ticks[0] ?? time, time);
+  if (ticks.length === MAX_FAILED_TICKS) {
+    what += `, of which status() lists only the first ${MAX_FAILED_TICKS}`;
+  }
+  return { kind: 'giveUp', ticks, what, error: RESTORED, cursor };
 }
 
 /**
  * @param time the agreed time
- * @param isPausing whether a tick must still wait after its last attempt
+ * @param isBackingOff whether a tick must still wait after its last attempt
  * @returns null if there is nothing to do
  */
 export function nextStep(
   policy: Policy,
   { cursor, ticks, runs }: JobState,
   time: number,
-  isPausing: (tick: number) => boolean,
+  isBackingOff: (record: Stored<TickRecord>) => boolean,
 ): Step | null {
   if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
   const { schedule, concurrency } = policy;
@@ -164,9 +184,12 @@ export function nextStep(
   // A tick keeps its concurrency slot between attempts, so that no later tick overtakes it.
   for (const [tick, record] of [...ticks].slice(0, concurrency)) {
     if (runs.has(tick)) continue;
-    if (record.attempts >= policy.maxAttempts) return { kind: 'giveUp', tick, record, cursor };
-    const attempt = record.attempts + 1;
-    if (hasRoom && !isPausing(tick)) return { kind: 'begin', tick, attempt, cursor };
+    const { attempts, error = NO_RESULT } = record;
+    if (attempts >= policy.maxAttempts) {
+      const what = `tick ${formatTime(tick)} after attempt ${attempts}`;
+      return { kind: 'giveUp', tick, ticks: [tick], what, error, cursor };
+    }
+    if (hasRoom && !isBackingOff(record)) return { kind: 'begin', tick, cursor };
   }
 
   const first = nextTick(schedule, cursor);
@@ -178,5 +201,5 @@ export function nextStep(
   const tick = policy.overlap === 'latest' ? latestTick(schedule, first, time) : first;
   const windowStart = time - policy.catchUpWindowMs;
   if (tick <= windowStart) return { kind: 'skip', first, cursor: { ...cursor, time: windowStart } };
-  return { kind: 'begin', tick, attempt: 1, cursor: { time: tick, lastTick: tick } };
+  return { kind: 'begin', tick, cursor: { time: tick, lastTick: tick } };
 }

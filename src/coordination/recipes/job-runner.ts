@@ -1,17 +1,18 @@
-import { kvsOf, opDelete, opGet, opPut } from '../../client/messages.js';
-import type { KeyValue } from '../../client/types.js';
+import { rangeResult, opDelete, opGet, opPut } from '../../client/messages.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { dateOf } from '../../lib/this-process.js';
-import { type Operation, run } from '../context.js';
+import { type Context, type Operation, runUntil } from '../context.js';
 import { CoordinationError, hasCode } from '../errors.js';
 import type { Lease } from '../lease.js';
-import { isCreatedAt, prefixRange } from '../values.js';
-import { labelOf, type Operations } from './holder.js';
+import { ifCreatedAt, isModifiedAt, type Operations, prefixRange } from '../values.js';
+import { createLabel } from './holder.js';
 import {
   agreedTime,
   clockDueAt,
+  describeRange,
   MAX_FAILED_TICKS,
+  NO_RESULT,
   nextStep,
   nextTick,
   type Policy,
@@ -19,46 +20,46 @@ import {
   restoreStep,
   type Step,
 } from './job-policy.js';
-import { Attempt, type RunSettings } from './job-run.js';
-import { deleteAll, type JobState, predatesRestore, putRecord, tickKey } from './job-state.js';
+import { Attempt, type JobRun } from './job-run.js';
+import {
+  deleteAll,
+  jobKeys,
+  type JobKeys,
+  type JobState,
+  predatesRestore,
+  putRecord,
+  readFailed,
+  readState,
+  tickKey,
+} from './job-state.js';
 import { untilEvent } from './watch.js';
-import { runWhileLeased } from './work.js';
+import { callBack, Participant } from './work.js';
 
 /** A host that finds itself alone waits this long for others, before it trusts its own clock. */
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
 /** The extra backoff of the replica whose attempt failed, because it may be the cause. */
-const SAME_REPLICA_PAUSE_MS = 500;
+const SAME_REPLICA_BACKOFF_MS = 500;
 /** The wall clock can jump, so a replica reads it at least this often. */
 const MAX_SLEEP_MS = 60_000;
 /** A tick that has not begun after this time causes a warning. */
 const LATE_MS = 10_000;
 const LATE_WARNING_INTERVAL_MS = 60_000;
-const NO_RESULT = 'its process has ended or has lost its lease';
-const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
 
-export interface JobSettings extends RunSettings, Policy {
+interface JobSettings extends Policy {
   readonly backoffMs: number;
-  /** Calls `onError` of the application. */
-  readonly notify: (error: Error, tick: Date) => void;
-}
-
-/** Ticks that are given up together. */
-interface FailedTicks {
-  readonly ticks: readonly number[];
-  /** Describes the ticks in the error message. */
-  readonly what: string;
-  readonly error: string;
-  /** The operations that delete the active keys of these ticks. */
-  readonly deletions: Operations;
+  readonly timeoutMs: number;
+  readonly ttlMs?: number | undefined;
+  readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
 
 /** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
-export class JobRunner {
+export class JobRunner extends Participant {
+  readonly keys: JobKeys;
   /** Includes attempts that began under earlier leases, until their results are recorded. */
   readonly #attempts = new Set<Attempt>();
   /** When the backoff of each tick ends, on the monotonic clock. Keyed by its record's revision. */
-  #pauses = new Map<number, number>();
+  #backoffEnds = new Map<number, number>();
   /** The cursor at the last read. Only a restore moves it back. */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
@@ -74,20 +75,36 @@ export class JobRunner {
   /** When `job()` was called, on the monotonic clock. Undefined once the job has had a cursor. */
   #newSince: number | undefined;
 
-  constructor(private readonly settings: JobSettings) {
-    this.#newSince = settings.context.clock.now();
+  constructor(
+    context: Context,
+    name: string,
+    readonly work: (run: JobRun) => unknown,
+    readonly settings: JobSettings,
+  ) {
+    super(context, name, settings.ttlMs);
+    this.keys = jobKeys(name);
+    this.#newSince = context.clock.now();
+  }
+
+  onFailure(err: Error, tick?: Date, attempt?: number): void {
+    const message = tick ? 'an attempt of a tick has failed' : 'a job cannot continue for now';
+    this.context.logger.warn({ job: this.name, tick, attempt, err }, message);
+    this.#notify(err, tick);
+  }
+
+  #notify(error: Error, tick: Date | undefined): void {
+    callBack(this.context, { job: this.name }, () => this.settings.onError?.(error, tick));
   }
 
   /** Runs ticks until the lease is lost, or until the job is closed and its attempts have ended. */
-  async takePart(lease: Lease): Promise<void> {
-    const { context, keys, closed, onFailure } = this.settings;
+  protected async takePart(lease: Lease): Promise<void> {
+    const { context, keys } = this;
     this.#aloneUntil = undefined;
     this.#restoreSeenAt = undefined;
     // A reading that this replica no longer renews would hold back the agreed time.
-    const withdrawClock = async ({ repeatable }: Operation): Promise<void> => {
-      await context.client.del(keys.clocks + lease.id, {}, repeatable);
-    };
-    await runWhileLeased(context, lease, [closed], onFailure, async (operation) => {
+    const withdrawClock = ({ repeatable }: Operation) =>
+      context.client.del(keys.clocks + lease.id, {}, repeatable);
+    await this.runWhileLeased(lease, [this.closed], async (operation) => {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
@@ -97,7 +114,7 @@ export class JobRunner {
         throw thrown;
       }
     });
-    if (this.#attempts.size > 0) void runWhileLeased(context, lease, [], onFailure, withdrawClock);
+    if (this.#attempts.size > 0) void this.runWhileLeased(lease, [], withdrawClock);
     await Promise.race([
       Promise.all([...this.#attempts].map((attempt) => attempt.recorded)),
       new Promise<void>((resolve) => onAbort(lease.signal, resolve)),
@@ -110,33 +127,36 @@ export class JobRunner {
     else await lease.close();
   }
 
-  /** Resolves when all work has ended or was abandoned. */
-  async untilEnded(): Promise<void> {
-    await Promise.all([...this.#attempts].map(({ ended }) => ended));
+  protected untilEnded(): Promise<unknown> {
+    return Promise.all([...this.#attempts].map(({ ended }) => ended));
   }
 
   async #round(operation: Operation, lease: Lease): Promise<void> {
-    const { context, keys, schedule } = this.settings;
-    const { client, clock, process } = context;
-    this.#woken = new AbortController();
-    const state = await keys.readState(context, operation);
+    const { keys, settings } = this;
+    const { client, clock, process } = this.context;
+    const woken = (this.#woken = new AbortController());
+    const state = await readState(operation, keys);
     if (state.cursor !== undefined) this.#newSince = undefined;
     if (await this.#reconcileAttempts(operation, lease, state)) return;
 
     const now = process.unixMs();
-    const publishInMs = clockDueAt(schedule, state, lease.id, now) - now;
+    const publishInMs = clockDueAt(settings.schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
       // A new job starts at the time of its first readings. They report when `job()` was called,
       // because a tick can pass before the cluster answers.
       const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
       const time = now - ageMs;
       const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
-      const options = { lease: lease.leaseId };
-      await client.put(keys.clocks + lease.id, stamp, options, operation.repeatable);
+      await client.put(
+        keys.clocks + lease.id,
+        stamp,
+        { lease: lease.leaseId },
+        operation.repeatable,
+      );
       return;
     }
 
-    this.#updatePauses(state, lease);
+    this.#updateBackoffs(state, lease);
     if (readingsByHost(state).length > 1) this.#aloneUntil = undefined;
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
@@ -147,9 +167,13 @@ export class JobRunner {
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
     const step = time === undefined ? null : this.#chooseStep(state, time, now);
     if (step !== null) return this.#takeStep(operation, lease, state, step);
-    const timers = [waitsUntil, ...this.#pauses.values()].filter((at) => at > decidedAt);
+    const timers = [waitsUntil, ...this.#backoffEnds.values()].filter((at) => at > decidedAt);
     const waitMs = Math.min(publishInMs, MAX_SLEEP_MS, ...timers.map((at) => at - decidedAt));
-    await this.#untilChanged(operation, state, waitMs);
+    // Wait until a key changes or an attempt ends.
+    const wake = () => woken.abort(null);
+    void clock.sleep(waitMs, woken.signal).then(wake);
+    const filter = { ...prefixRange(keys.active), wake: woken.signal };
+    await untilEvent(operation, state.revision + 1, filter).finally(wake);
   }
 
   /**
@@ -161,29 +185,30 @@ export class JobRunner {
     for (const attempt of attempts) {
       if (runs.get(attempt.tick)?.createRevision !== attempt.token) attempt.onKeyDeleted();
     }
-    const isLeftOver = (kv: KeyValue): boolean =>
-      kv.lease === lease.leaseId && !attempts.some(({ token }) => token === kv.createRevision);
-    const kv = [...runs.values()].find(isLeftOver);
-    if (kv === undefined) return false;
-    const txn = { compare: [isCreatedAt(kv.key, kv.createRevision)], success: [opDelete(kv.key)] };
-    await this.settings.context.client.txn(txn, operation.repeatable);
+    const leftOver = [...runs.values()].find(
+      (kv) =>
+        kv.lease === lease.leaseId && !attempts.some(({ token }) => token === kv.createRevision),
+    );
+    if (leftOver === undefined) return false;
+    const { key, createRevision } = leftOver;
+    await operation.repeatableTxn(ifCreatedAt(key, createRevision, opDelete(key)));
     return true;
   }
 
   /**
    * Updates the backoffs. A tick's backoff begins when this replica sees that it is not running.
    */
-  #updatePauses({ ticks, runs }: JobState, lease: Lease): void {
-    const { context, backoffMs: firstMs } = this.settings;
+  #updateBackoffs({ ticks, runs }: JobState, lease: Lease): void {
+    const firstMs = this.settings.backoffMs;
     const backoff = { firstMs, maxMs: Math.max(firstMs, MAX_BACKOFF_MS) };
-    const before = this.#pauses;
-    this.#pauses = new Map();
+    const before = this.#backoffEnds;
+    this.#backoffEnds = new Map();
     for (const [tick, { attempts, writer, modRevision }] of ticks) {
       if (runs.has(tick) || attempts === 0) continue;
-      const pauseMs = backoffMs(backoff, attempts - 1);
-      const extraMs = writer === lease.id ? SAME_REPLICA_PAUSE_MS : 0;
-      const end = before.get(modRevision) ?? context.clock.now() + pauseMs + extraMs;
-      this.#pauses.set(modRevision, end);
+      const waitMs = backoffMs(backoff, attempts - 1);
+      const extraMs = writer === lease.id ? SAME_REPLICA_BACKOFF_MS : 0;
+      const end = before.get(modRevision) ?? this.context.clock.now() + waitMs + extraMs;
+      this.#backoffEnds.set(modRevision, end);
     }
   }
 
@@ -201,18 +226,16 @@ export class JobRunner {
 
   #chooseStep(state: JobState, time: number, now: number): Step | null {
     const { settings } = this;
-    const { cursor, ticks } = state;
+    const { cursor } = state;
     if (cursor !== undefined && this.#isRestored(state, Math.max(now, time))) {
       const restoredAt = Math.min(time, this.#restoreSeenAt ?? time);
       return restoreStep(settings, state, cursor, Math.max(restoredAt, this.#reached(cursor)));
     }
     this.#lastCursor = cursor;
     this.#warnIfLate(state, time, now);
-    const isPausing = (tick: number): boolean => {
-      const end = this.#pauses.get(ticks.get(tick)?.modRevision ?? 0) ?? -Infinity;
-      return settings.context.clock.now() < end;
-    };
-    const step = nextStep(settings, state, time, isPausing);
+    const step = nextStep(settings, state, time, ({ modRevision }) => {
+      return this.context.clock.now() < (this.#backoffEnds.get(modRevision) ?? -Infinity);
+    });
     if (step?.kind !== 'begin') return step;
     // Work from an earlier lease may still be stopping, or its result may still be in flight.
     const attempts = [...this.#attempts];
@@ -221,69 +244,52 @@ export class JobRunner {
   }
 
   #warnIfLate({ cursor, ticks }: JobState, time: number, now: number): void {
-    const { context, name, schedule, overlap } = this.settings;
-    if (cursor === undefined || context.clock.now() < this.#quietUntil) return;
+    const { clock, logger } = this.context;
+    const { schedule, overlap } = this.settings;
+    if (cursor === undefined || clock.now() < this.#quietUntil) return;
     const tick = nextTick(schedule, cursor);
     const isLate = now - tick >= LATE_MS && (overlap === 'queue' || ticks.size === 0);
-    const fields = { job: name, agreedTime: dateOf(time) };
+    const fields = { job: this.name, agreedTime: dateOf(time) };
     if (isLate) {
       const late = { ...fields, tick: dateOf(tick), waitsFor: [...ticks.keys()].map(dateOf) };
-      context.logger.warn(late, 'a job is behind its schedule');
+      logger.warn(late, 'a job is behind its schedule');
     } else if (cursor.time - now >= LATE_MS) {
       const ahead = { ...fields, cursor: dateOf(cursor.time) };
-      context.logger.warn(ahead, 'a job is ahead of the clock of this replica');
+      logger.warn(ahead, 'a job is ahead of the clock of this replica');
     } else {
       return;
     }
-    this.#quietUntil = context.clock.now() + LATE_WARNING_INTERVAL_MS;
+    this.#quietUntil = clock.now() + LATE_WARNING_INTERVAL_MS;
   }
 
   async #takeStep(operation: Operation, lease: Lease, state: JobState, step: Step): Promise<void> {
-    const { context, keys, name, notify } = this.settings;
-    if (step.kind === 'begin') {
-      await this.#begin(lease, state, step);
-    } else if (step.kind === 'giveUp') {
-      await this.#giveUp(operation, lease, state, step, {
-        ticks: [step.tick],
-        what: `tick ${dateOf(step.tick).toISOString()} after ${step.record.attempts} attempts`,
-        error: step.record.error ?? NO_RESULT,
-        deletions: [opDelete(tickKey(keys.ticks, step.tick))],
-      });
-    } else if (step.kind === 'restore') {
-      const range = describeRange(step.ticks[0] ?? step.cursor.time, step.cursor.time);
-      const limit = `, of which status() lists only the first ${MAX_FAILED_TICKS}`;
-      await this.#giveUp(operation, lease, state, step, {
-        ticks: step.ticks,
-        what: step.ticks.length < MAX_FAILED_TICKS ? range : range + limit,
-        error: RESTORED,
-        deletions: [deleteAll(keys.ticks), deleteAll(keys.runs)],
-      });
-    } else {
-      const { succeeded } = await this.#commit(lease, state, step, [], keys.cursor);
-      if (!succeeded || step.kind !== 'skip') return;
-      const fields = { job: name, from: dateOf(step.first), to: dateOf(step.cursor.time) };
-      context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
-      const what = describeRange(step.first, step.cursor.time);
-      notify(gaveUp(what, 'they are older than catchUpWindowMs'), fields.from);
-    }
+    const { context, keys, name } = this;
+    if (step.kind === 'begin') return this.#begin(lease, state, step);
+    if (step.kind === 'giveUp') return this.#giveUp(operation, lease, state, step);
+    const { succeeded } = await this.#commit(lease, state, step, [], keys.cursor);
+    if (!succeeded || step.kind !== 'skip') return;
+    const fields = { job: name, from: dateOf(step.first), to: dateOf(step.cursor.time) };
+    context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
+    const what = describeRange(step.first, step.cursor.time);
+    this.#notify(gaveUp(what, 'they are older than catchUpWindowMs'), fields.from);
   }
 
   async #begin(lease: Lease, state: JobState, step: Step & { kind: 'begin' }): Promise<void> {
-    const { context, keys, name } = this.settings;
-    const runKey = tickKey(keys.runs, step.tick);
-    const { attempts = 0, handovers = 0, isHandedOver, error } = state.ticks.get(step.tick) ?? {};
+    const { context, keys, name } = this;
+    const { tick } = step;
+    const runKey = tickKey(keys.runs, tick);
+    const { attempts = 0, handovers = 0, isHandedOver, error } = state.ticks.get(tick) ?? {};
     const writes = [
-      putRecord(keys.ticks, step.tick, { attempts: step.attempt, handovers, writer: lease.id }),
-      opPut(runKey, labelOf(context), { lease: lease.leaseId }),
+      putRecord(keys.ticks, tick, { attempts: attempts + 1, handovers, writer: lease.id }),
+      opPut(runKey, createLabel(context), { lease: lease.leaseId }),
     ];
     const { witness } = await this.#commit(lease, state, step, writes, runKey);
     if (witness?.lease !== lease.leaseId) return;
-    if (attempts > 0 && error === undefined && isHandedOver !== true) {
-      const fields = { job: name, tick: dateOf(step.tick), attempt: attempts, reason: NO_RESULT };
+    if (attempts > 0 && error === undefined && !isHandedOver) {
+      const fields = { job: name, tick: dateOf(tick), attempt: attempts, reason: NO_RESULT };
       context.logger.warn(fields, 'an attempt of a tick has reported no result');
     }
-    const token = witness.createRevision;
-    const attempt = new Attempt(this.settings, lease, step.tick, step.attempt, handovers, token);
+    const attempt = new Attempt(this, lease, tick, attempts + 1, handovers, witness.createRevision);
     this.#attempts.add(attempt);
     void attempt.recorded.then(() => {
       this.#attempts.delete(attempt);
@@ -295,78 +301,59 @@ export class JobRunner {
     operation: Operation,
     lease: Lease,
     state: JobState,
-    step: Step,
-    { ticks, what, error, deletions }: FailedTicks,
+    step: Step & { kind: 'giveUp' },
   ): Promise<void> {
-    const { context, keys, name, notify } = this.settings;
-    const puts = ticks.map((tick) => {
-      const attempts = state.ticks.get(tick)?.attempts ?? 0;
-      return putRecord(keys.failed, tick, { attempts, writer: lease.id, error });
+    const { context, keys, name } = this;
+    const { tick, ticks, what, error } = step;
+    const writes = ticks.map((failed) => {
+      const attempts = state.ticks.get(failed)?.attempts ?? 0;
+      return putRecord(keys.failed, failed, { attempts, writer: lease.id, error });
     });
+    if (tick === undefined) writes.push(deleteAll(keys.ticks), deleteAll(keys.runs));
+    else writes.push(opDelete(tickKey(keys.ticks, tick)));
     const [first] = ticks;
     const key = first === undefined ? keys.cursor : tickKey(keys.failed, first);
-    const { witness } = await this.#commit(lease, state, step, [...puts, ...deletions], key);
+    const { witness } = await this.#commit(lease, state, step, writes, key);
     const isOwn =
       witness && witness.modRevision > state.revision && witness.value.includes(lease.id);
-    if (first === undefined || isOwn !== true) return;
+    if (first === undefined || !isOwn) return;
 
     const fields = { job: name, tick: dateOf(first), err: gaveUp(what, error) };
     context.logger.error(fields, 'gave up a tick');
-    notify(fields.err, fields.tick);
+    this.#notify(fields.err, fields.tick);
 
-    const oldestKept = [...(await keys.readFailed(context, operation)).keys()].at(
-      -MAX_FAILED_TICKS,
-    );
+    const oldestKept = [...(await readFailed(operation, keys)).keys()].at(-MAX_FAILED_TICKS);
     if (oldestKept === undefined) return;
     const rangeEnd = tickKey(keys.failed, oldestKept);
     await context.client.del(keys.failed, { rangeEnd }, operation.repeatable);
   }
 
   /**
-   * Writes a step, unless another replica was faster. Closing the job does not interrupt this,
-   * because an attempt that was counted must be handed over.
+   * Writes a step, unless another replica has changed the cursor or the step's tick since `state`.
+   * Closing the job does not interrupt this, because an attempt that was counted must be handed
+   * over.
    *
    * @param witnessKey a key that the transaction reads last. It shows which replica won, even if
    *   the client has repeated the request after a lost response
    */
   async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
-    const { context, keys } = this.settings;
-    const txn = {
-      compare: keys.isCurrent(state, 'tick' in step ? step.tick : undefined),
-      success: [keys.putCursor(state, step.cursor), ...writes, opGet(witnessKey)],
-      failure: [opGet(witnessKey)],
-    };
-    const send = ({ repeatable }: Operation) => context.client.txn(txn, repeatable);
-    const { succeeded, responses } = await run(
-      context,
-      { timeoutMs: Infinity },
-      send,
-      lease.signal,
-    );
-    return { succeeded, witness: kvsOf(responses.at(-1))[0] };
-  }
-
-  /** Waits until a key changes or an attempt ends, at most for `waitMs`. */
-  async #untilChanged({ signal }: Operation, state: JobState, waitMs: number): Promise<void> {
-    const { context, keys } = this.settings;
-    const woken = this.#woken;
-    void context.clock.sleep(waitMs, woken.signal).then(() => woken.abort(null));
-    const event = (operation: Operation) =>
-      untilEvent(context, operation, prefixRange(keys.active), {
-        startRevision: state.revision + 1,
-      });
-    try {
-      await run(context, { signal }, event, woken.signal);
-    } catch (thrown) {
-      if (thrown !== woken.signal.reason) throw thrown;
-    } finally {
-      woken.abort(null);
+    const { context, keys } = this;
+    const { tick } = step;
+    const compare = [isModifiedAt(keys.cursor, state.cursor?.modRevision)];
+    if (tick !== undefined) {
+      compare.push(isModifiedAt(tickKey(keys.ticks, tick), state.ticks.get(tick)?.modRevision));
     }
+    const { time, lastTick } = step.cursor;
+    const value = JSON.stringify({ time, lastTick, clusterId: state.clusterId });
+    const { succeeded, responses } = await runUntil(context, [lease.signal], (operation) =>
+      operation.repeatableTxn({
+        compare,
+        success: [opPut(keys.cursor, value), ...writes, opGet(witnessKey)],
+        failure: [opGet(witnessKey)],
+      }),
+    );
+    return { succeeded, witness: rangeResult(responses.at(-1))[0] };
   }
-}
-
-function describeRange(from: number, to: number): string {
-  return `the ticks from ${dateOf(from).toISOString()} to ${dateOf(to).toISOString()}`;
 }
 
 function gaveUp(what: string, why: string): CoordinationError {

@@ -1,11 +1,12 @@
-import { compare, opDelete, opPut } from '../../client/messages.js';
+import { opDelete, opPut } from '../../client/messages.js';
+import { prefixEnd } from '../../client/ranges.js';
 import type { KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
-import type { Context, Operation } from '../context.js';
-import { decodeValue, prefixRange } from '../values.js';
-import { reservedPrefix } from './own-keys.js';
+import type { Operation } from '../context.js';
+import { decodeValue } from '../values.js';
+import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /*
  * The keys of a job, below `<name>/@raftkv/job/`:
@@ -36,7 +37,7 @@ const CLOCK_TOLERANCE_MS = 2_000;
 const RESTORE_BUMP = 1_000_000_000;
 
 /** A time in milliseconds since 1970, and the cluster in which it was written. */
-export interface Stamp {
+interface Stamp {
   readonly time: number;
   readonly clusterId: string;
 }
@@ -79,64 +80,56 @@ export interface JobState {
 const STAMP = { time: is.number, clusterId: is.string };
 const READING = { ...STAMP, host: is.string };
 const CURSOR = { ...STAMP, lastTick: is.number };
-const TICK_RECORD = { attempts: is.integerFrom(0) };
 
-/** Names and reads the keys of one job. */
-export class JobKeys {
-  readonly active: string;
-  readonly cursor: string;
-  readonly clocks: string;
-  readonly ticks: string;
-  readonly runs: string;
-  readonly failed: string;
+/** Returns the keys and the key prefixes of a job. */
+export function jobKeys(name: string) {
+  const active = `${name}${RESERVED}job/active/`;
+  return {
+    active,
+    cursor: `${active}cursor`,
+    clocks: `${active}clocks/`,
+    ticks: `${active}ticks/`,
+    runs: name + RUN_KEYS,
+    failed: `${name}${RESERVED}job/failed/`,
+  } as const;
+}
 
-  constructor(name: string) {
-    this.active = `${reservedPrefix(name, 'job/')}active/`;
-    this.cursor = `${this.active}cursor`;
-    this.clocks = `${this.active}clocks/`;
-    this.ticks = `${this.active}ticks/`;
-    this.runs = `${this.active}runs/`;
-    this.failed = `${reservedPrefix(name, 'job/')}failed/`;
-  }
+export type JobKeys = ReturnType<typeof jobKeys>;
 
-  async readState({ client }: Context, { request }: Operation): Promise<JobState> {
-    const { key, rangeEnd } = prefixRange(this.active);
-    const { header, kvs } = await client.get(key, { rangeEnd }, request);
-    const cursor = kvs.find((kv) => kv.key.toString() === this.cursor);
+export async function readState(operation: Operation, keys: JobKeys): Promise<JobState> {
+  const { header, kvs } = await readPrefix(operation, keys.active);
+  const cursor = kvs.find((kv) => kv.key.toString() === keys.cursor);
+  const clocks = new Map<string, Stored<Reading>>();
+  for (const kv of kvs) {
     // A restore changes lease IDs. Ignore readings whose name no longer matches their lease,
     // because they do not belong to a live replica.
-    const clocks = below(this.clocks, kvs).filter(([id, kv]) => id === formatPaddedId(kv.lease));
-    return {
-      revision: header.revision,
-      clusterId: formatPaddedId(header.clusterId),
-      cursor: cursor && parse<Cursor>(cursor, CURSOR),
-      clocks: new Map(clocks.map(([id, kv]) => [id, parse<Reading>(kv, READING)])),
-      ticks: parseRecords(this.ticks, kvs),
-      runs: new Map(byTick(this.runs, kvs)),
-    };
+    const id = formatPaddedId(kv.lease);
+    if (kv.key.toString() === keys.clocks + id) clocks.set(id, parse(kv, READING));
   }
+  return {
+    revision: header.revision,
+    clusterId: formatPaddedId(header.clusterId),
+    cursor: cursor && parse(cursor, CURSOR),
+    clocks,
+    ticks: byTick(keys.ticks, kvs, parseRecord),
+    runs: byTick(keys.runs, kvs, (kv) => kv),
+  };
+}
 
-  async readFailed({ client }: Context, { request }: Operation): Promise<JobState['ticks']> {
-    const { key, rangeEnd } = prefixRange(this.failed);
-    return parseRecords(this.failed, (await client.get(key, { rangeEnd }, request)).kvs);
-  }
+export async function readFailed(operation: Operation, { failed }: JobKeys) {
+  return byTick(failed, (await readPrefix(operation, failed)).kvs, parseRecord);
+}
 
-  /** Returns comparisons that hold if neither the cursor nor the tick has changed since `state`. */
-  isCurrent({ cursor, ticks }: JobState, tick?: number) {
-    const isUnchanged = (key: string, modRevision = 0) =>
-      compare(key, 'modRevision', '=', modRevision);
-    const comparisons = [isUnchanged(this.cursor, cursor?.modRevision)];
-    if (tick === undefined) return comparisons;
-    return [...comparisons, isUnchanged(tickKey(this.ticks, tick), ticks.get(tick)?.modRevision)];
-  }
+function readPrefix({ context, request }: Operation, prefix: string) {
+  return context.client.get(prefix, { rangeEnd: prefixEnd(prefix) }, request);
+}
 
-  putCursor({ clusterId }: JobState, { time, lastTick }: Omit<Cursor, 'clusterId'>) {
-    return opPut(this.cursor, JSON.stringify({ time, lastTick, clusterId }));
-  }
+export function formatTime(time: number): string {
+  return dateOf(time).toISOString();
 }
 
 export function tickKey(prefix: string, tick: number): string {
-  return prefix + dateOf(tick).toISOString();
+  return prefix + formatTime(tick);
 }
 
 export function putRecord(prefix: string, tick: number, record: TickRecord) {
@@ -144,8 +137,7 @@ export function putRecord(prefix: string, tick: number, record: TickRecord) {
 }
 
 export function deleteAll(prefix: string) {
-  const { key, rangeEnd } = prefixRange(prefix);
-  return opDelete(key, { rangeEnd });
+  return opDelete(prefix, { rangeEnd: prefixEnd(prefix) });
 }
 
 /**
@@ -159,24 +151,18 @@ export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: numb
   return stamp.clusterId !== state.clusterId || state.revision - stamp.modRevision >= maxWrites;
 }
 
-/** Returns the keys with the prefix, each paired with the part of its name after the prefix. */
-function below(prefix: string, kvs: readonly KeyValue[]): [string, KeyValue][] {
-  return kvs
-    .filter(({ key }) => key.toString().startsWith(prefix))
-    .map((kv) => [kv.key.toString().slice(prefix.length), kv]);
+/** Converts the keys `<prefix><tick>`, and ignores all others. */
+function byTick<T>(prefix: string, kvs: readonly KeyValue[], convert: (kv: KeyValue) => T) {
+  const found = new Map<number, T>();
+  for (const kv of kvs) {
+    const key = kv.key.toString();
+    const tick = dateOf(key.slice(prefix.length)).getTime();
+    if (!isNaN(tick) && key === tickKey(prefix, tick)) found.set(tick, convert(kv));
+  }
+  return found;
 }
 
-/** Ignores keys that do not name a tick. */
-function byTick(prefix: string, kvs: readonly KeyValue[]): [number, KeyValue][] {
-  return below(prefix, kvs)
-    .filter(([name]) => dateOf(name).toJSON() === name)
-    .map(([name, kv]) => [dateOf(name).getTime(), kv]);
-}
-
-function parseRecords(prefix: string, kvs: readonly KeyValue[]): JobState['ticks'] {
-  const records = byTick(prefix, kvs);
-  return new Map(records.map(([tick, kv]) => [tick, parse<TickRecord>(kv, TICK_RECORD)]));
-}
+const parseRecord = (kv: KeyValue) => parse<TickRecord>(kv, { attempts: is.integerFrom(0) });
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
 function parse<T>(kv: KeyValue, required: Record<string, Rule>): Stored<T> {

@@ -2,17 +2,15 @@ import { isDate } from 'node:util/types';
 import { opDelete } from '../../client/messages.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import { type Context, type Operation, run, untilClosed } from '../context.js';
+import { checkArgument, checkCall } from '../arguments.js';
+import { type Context, run } from '../context.js';
 import { badArgument } from '../errors.js';
 import type { Call } from '../types.js';
-import { isCreatedAt } from '../values.js';
-import { dueTicks, isOnSchedule, type Schedule } from './job-policy.js';
+import { ifCreatedAt } from '../values.js';
+import { dueTicks, type Schedule, tickAfter } from './job-policy.js';
 import type { JobRun } from './job-run.js';
-import { JobRunner, type JobSettings } from './job-runner.js';
-import { JobKeys, putRecord, tickKey } from './job-state.js';
-import { requireUnreserved } from './own-keys.js';
-import { callBack, participate } from './work.js';
+import { JobRunner } from './job-runner.js';
+import { formatTime, putRecord, readFailed, readState, tickKey } from './job-state.js';
 
 /*
  * The public interface of a job. job-state.ts defines its keys, job-policy.ts decides what happens
@@ -110,8 +108,7 @@ export interface JobStatus {
 
 /** This replica's participation in a job. It runs ticks until it is closed. */
 export class Job implements AsyncDisposable {
-  readonly #settings: JobSettings;
-  readonly #close: () => Promise<void>;
+  readonly #runner: JobRunner;
 
   /** @internal */
   constructor(
@@ -121,57 +118,36 @@ export class Job implements AsyncDisposable {
     work: (run: JobRun) => unknown,
     options: JobOptions = {},
   ) {
-    checkArgument('the name of job', name, is.string);
-    checkArgument('the schedule of job', schedule, is.function);
-    checkArgument('the work of job', work, is.function);
-    checkOptions('job', options, JOB);
-    requireUnreserved(context, name);
-    context.signal.throwIfAborted();
-    const job = context.prefix + name;
-    const notify = (error: Error, tick: Date | undefined): void =>
-      callBack(context, { job }, () => options.onError?.(error, tick));
-    const closer = new AbortController();
-    this.#settings = {
-      context: untilClosed(context),
-      name: job,
-      keys: new JobKeys(name),
+    checkCall('job', { name, schedule, work }, options, JOB);
+    const {
+      overlap = 'queue',
+      concurrency = 1,
+      maxAttempts = DEFAULT_MAX_ATTEMPTS,
+      backoffMs = DEFAULT_BACKOFF_MS,
+      timeoutMs = DEFAULT_RUN_TIMEOUT_MS,
+      catchUpWindowMs = DEFAULT_CATCH_UP_WINDOW_MS,
+    } = options;
+    this.#runner = new JobRunner(context, name, work, {
+      ...options,
       schedule,
-      work,
-      overlap: options.overlap ?? 'queue',
-      concurrency: options.concurrency ?? 1,
-      maxAttempts: options.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
-      backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
-      timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
-      catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
-      closed: closer.signal,
-      onFailure(err, tick, attempt) {
-        const message = tick ? 'an attempt of a tick has failed' : 'a job cannot continue for now';
-        context.logger.warn({ job, tick, attempt, err }, message);
-        notify(err, tick);
-      },
-      notify,
-    };
-    const runner = new JobRunner(this.#settings);
-    this.#close = participate(context, {
-      kind: 'job',
-      name: job,
-      ttlMs: options.ttlMs,
-      closer,
-      onFailure: this.#settings.onFailure,
-      takePart: (lease) => runner.takePart(lease),
-      untilEnded: () => runner.untilEnded(),
+      overlap,
+      concurrency,
+      maxAttempts,
+      backoffMs,
+      timeoutMs,
+      catchUpWindowMs,
     });
   }
 
   /** Reads the ticks that are pending or have failed, on all replicas together. */
   async status(call: Call = {}): Promise<JobStatus> {
-    checkOptions('status', call, CALL);
-    const { context, keys, schedule } = this.#settings;
+    checkCall('status', {}, call);
+    const { context, keys, settings } = this.#runner;
     return run(context, call, async (operation) => {
-      const { cursor, ticks, runs } = await keys.readState(context, operation);
-      const failed = await keys.readFailed(context, operation);
+      const { cursor, ticks, runs } = await readState(operation, keys);
+      const failed = await readFailed(operation, keys);
       const now = context.process.unixMs();
-      const due = cursor ? dueTicks(schedule, cursor, now, MAX_LISTED_TICKS) : [];
+      const due = cursor ? dueTicks(settings.schedule, cursor, now, MAX_LISTED_TICKS) : [];
       const describe = (tick: number, attempts = 0, error?: string): TickStatus => {
         const status = { tick: dateOf(tick), attempts, isRunning: runs.has(tick) };
         return error === undefined ? status : { ...status, error };
@@ -194,38 +170,35 @@ export class Job implements AsyncDisposable {
    */
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);
-    checkOptions('retry', call, CALL);
-    await run(this.#settings.context, call, (operation) => this.#retry(operation, tick.getTime()));
+    checkCall('retry', {}, call);
+    const { context, keys, name, settings } = this.#runner;
+    const time = tick.getTime();
+    await run(context, call, async (operation) => {
+      const { cursor, ticks } = await readState(operation, keys);
+      if (cursor === undefined || time > cursor.time) {
+        throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
+      }
+      const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
+      // A schedule that counts from the previous tick never confirms a tick.
+      if (!isKnown && tickAfter(settings.schedule, time - 1) !== time) {
+        throw badArgument(
+          `${formatTime(time)} is not on the schedule of job ${name}: ` +
+            'pass a time that the schedule returns, or a failed tick from status()',
+        );
+      }
+      const record = putRecord(keys.ticks, time, { attempts: 0, writer: '' });
+      const deletion = opDelete(tickKey(keys.failed, time));
+      await operation.txn(ifCreatedAt(tickKey(keys.ticks, time), 0, record, deletion));
+    });
   }
 
   /** Aborts this replica's runs and waits for them to end. Other replicas complete the ticks. */
   close(): Promise<void> {
-    return this.#close();
+    return this.#runner.close();
   }
 
   /** Calls {@link Job.close}. */
   [Symbol.asyncDispose](): Promise<void> {
     return this.close();
-  }
-
-  async #retry(operation: Operation, tick: number): Promise<void> {
-    const { context, keys, name, schedule } = this.#settings;
-    const { cursor, ticks } = await keys.readState(context, operation);
-    if (cursor === undefined || tick > cursor.time) {
-      throw badArgument(`job ${name} has not reached tick ${dateOf(tick).toISOString()} yet`);
-    }
-    const isKnown = ticks.has(tick) || (await keys.readFailed(context, operation)).has(tick);
-    if (!isKnown && !isOnSchedule(schedule, tick)) {
-      throw badArgument(
-        `${dateOf(tick).toISOString()} is not on the schedule of job ${name}: ` +
-          'pass a time that the schedule returns, or a failed tick from status()',
-      );
-    }
-    const record = putRecord(keys.ticks, tick, { attempts: 0, writer: '' });
-    const txn = {
-      compare: [isCreatedAt(tickKey(keys.ticks, tick), 0)],
-      success: [record, opDelete(tickKey(keys.failed, tick))],
-    };
-    await context.client.txn(txn, operation.request);
   }
 }

@@ -1,7 +1,7 @@
-import { kvsOf, opGet, opPut } from '../../client/messages.js';
+import { rangeResult, opGet, opPut } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Bytes, GetRequestOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
-import { isCreatedAt, type KeySelector, prefixRange } from '../values.js';
+import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../values.js';
 
 /*
  * etcd's recipe for locks and elections: each client creates a key with its lease below a common
@@ -102,10 +102,10 @@ export async function enqueue(
     success: [opPut(key, value, { lease }), neighbours, ...also],
     failure: [opGet(key), oldest],
   });
-  const found = succeeded ? null : (kvsOf(responses[0])[0] ?? null);
+  const found = succeeded ? null : (rangeResult(responses[0])[0] ?? null);
   const { revision } = header;
   const createRevision = found?.createRevision ?? revision;
-  const older = kvsOf(responses[1]).filter((kv) => kv.createRevision < createRevision);
+  const older = rangeResult(responses[1]).filter((kv) => kv.createRevision < createRevision);
   const blockers = store.blockers ? await store.blockers(older, createRevision) : older;
   const isOwner = blockers.length < rule.permits;
   const previous = succeeded && readsPrevious ? blockers[0] : undefined;
@@ -125,12 +125,15 @@ export async function waitForOwnership(
   const limit = rule.permits;
   const older = { sortOrder: 'DESCEND', limit, maxCreateRevision: createRevision - 1 } as const;
   for (;;) {
-    const { header, succeeded, responses } = await store.txn({
-      compare: [isCreatedAt(key, createRevision)],
-      success: [readKeys(rule, { ...older, serializable: store.isUpToDate })],
-    });
+    const { header, succeeded, responses } = await store.txn(
+      ifCreatedAt(
+        key,
+        createRevision,
+        readKeys(rule, { ...older, serializable: store.isUpToDate }),
+      ),
+    );
     if (!succeeded) return null;
-    const newest = kvsOf(responses[0]);
+    const newest = rangeResult(responses[0]);
     const found = store.blockers ? await store.blockers(newest, createRevision) : newest;
     if (found.length < rule.permits) return header.revision;
     await untilReleased(store, rule, found, header.revision);
@@ -156,10 +159,7 @@ function untilReleased(
 }
 
 /** Does not use `keysOnly`, because the response would then not contain the leases. */
-function readKeys(
-  { blockedBy }: QueueRules,
-  options: Pick<GetRequestOptions, 'sortOrder' | 'limit' | 'maxCreateRevision' | 'serializable'>,
-) {
+function readKeys({ blockedBy }: QueueRules, options: GetRequestOptions) {
   const { key, rangeEnd } = prefixRange(blockedBy);
   return opGet(key, { ...options, rangeEnd, sortTarget: 'CREATE' });
 }

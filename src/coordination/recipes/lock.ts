@@ -1,34 +1,29 @@
+import { hasReason } from '../../client/errors.js';
 import type { Bytes, KeyValue } from '../../client/types.js';
 import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
-import { onAbort } from '../../lib/on-abort.js';
+import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import { type Context, isLeaseNotFound, Operation, run, untilClosed, within } from '../context.js';
+import { CALL, checkArgument, checkCall } from '../arguments.js';
+import { type Context, type Operation, runUntil, untilClosed } from '../context.js';
 import { CoordinationError, hasCode, leaseLost } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import { Lease } from '../lease.js';
 import type { Call, Holder } from '../types.js';
-import { isCreatedAt } from '../values.js';
-import { putLabel, readHolder, withHolder, withLabel } from './holder.js';
+import { ifCreatedAt } from '../values.js';
+import { putLabel, readHolder, rethrowWithHolder, withLabel } from './holder.js';
+import { enqueue, type QueuePosition, type QueueStore, waitForOwnership } from './lock-queue.js';
 import {
-  enqueue,
-  type QueuePosition,
-  type QueueRules,
-  type QueueStore,
-  waitForOwnership,
-} from './lock-queue.js';
-import {
-  candidatesOf,
+  candidateKeys,
   endsLikeMode,
   isOwn,
   namesLease,
-  OF_PLAIN_LOCK,
-  OF_READ_WRITE_LOCK,
+  PLAIN_LOCK_VALUE,
+  READ_WRITE_LOCK_VALUE,
   ownAmong,
   type OwnKeys,
   readOldest,
   scanOldest,
 } from './own-keys.js';
-import { untilEvent } from './watch.js';
+import { untilEvent, Wait } from './watch.js';
 import { supervise } from './work.js';
 
 /*
@@ -66,21 +61,23 @@ const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
 const GO_TIME = /^\d{19}$/;
 
 /** Describes the lock that a client wants to acquire. */
-export interface Wanted {
+interface Wanted {
   readonly kind: LockMessage['kind'];
   readonly name: string;
-  /** The key of the client is `<queue>/<lease id>`. Default: `name`. */
-  readonly queue?: string;
+  /** The key of the client is `<queue>/<lease id>`. */
+  readonly queue: string;
   readonly value: Bytes;
   /** The client waits for older keys among these ... */
   readonly blockers: OwnKeys;
   /** ... until fewer than this number remain. */
   readonly permits: number;
+  /** Makes the signal of the owned lock fire. */
+  readonly stop?: AbortSignal | undefined;
 }
 
 export function exclusiveLock(name: string): Wanted {
-  const value = endsLikeMode(name) ? OF_PLAIN_LOCK : '';
-  return { kind: 'lock', name, value, blockers: candidatesOf(name), permits: 1 };
+  const value = endsLikeMode(name) ? PLAIN_LOCK_VALUE : '';
+  return { kind: 'lock', name, queue: name, value, blockers: candidateKeys(name), permits: 1 };
 }
 
 /** An owned lock. Not reentrant: a second `lock` in the same process waits for the first. */
@@ -106,7 +103,7 @@ export class Lock implements AsyncDisposable {
    */
   constructor(
     context: Context,
-    { kind, name }: Pick<Wanted, 'kind' | 'name'>,
+    { kind, name, stop }: Pick<Wanted, 'kind' | 'name' | 'stop'>,
     lease: Lease,
     position: Pick<QueuePosition, 'key' | 'createRevision' | 'revision'>,
     askedAt: number,
@@ -123,14 +120,21 @@ export class Lock implements AsyncDisposable {
       channel.publish({ ...held, durationMs: clock.now() - since });
     };
     publish(lockAcquiredChannel, askedAt);
-    const removeListener = onAbort(closing.begun, () => this.#stop.abort(closing.begun.reason));
+    const removeListeners = onAnyAbort([closing.begun, stop], ({ reason }) =>
+      this.#stop.abort(reason),
+    );
     onAbort(lease.signal, () => {
-      removeListener();
+      removeListeners();
       publish(lockEndedChannel, acquiredAt);
       this.#stop.abort(lease.signal.reason);
     });
-    closing.waitFor(this, lease.signal);
-    void this.#watchKey(untilClosed(context), position.revision + 1);
+    closing.waitFor(name, lease.signal);
+    runUntil(untilClosed(context), [lease.signal], (operation) =>
+      this.#watchKey(operation, position.revision),
+    ).catch((thrown) => {
+      // When the coordinator is closed, it revokes the lease.
+      if (!closing.ended.aborted) lease.lose(`key ${this.key} cannot be watched (${thrown})`);
+    });
   }
 
   /**
@@ -163,42 +167,38 @@ export class Lock implements AsyncDisposable {
   }
 
   /** The lock is lost when another client deletes its key. */
-  async #watchKey(context: Context, startRevision: number): Promise<void> {
-    const operation = new Operation(context, { timeoutMs: Infinity }, this.lease.signal);
-    try {
-      for (
-        let from = startRevision;
-        !(await untilEvent(context, operation, this, { startRevision: from, noPut: true }));
-      ) {
-        const { header, kvs } = await context.client.get(this.key, {}, operation.request);
-        if (kvs[0]?.createRevision !== this.token) break;
-        from = header.revision + 1;
-      }
-      this.lease.lose(`key ${this.key} was deleted`);
-    } catch (thrown) {
-      // When the coordinator is closed, it revokes the lease.
-      if (!context.signal.aborted) {
-        this.lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
-      }
-    } finally {
-      operation.end();
+  async #watchKey(operation: Operation, seenAt: number): Promise<void> {
+    const { key } = this;
+    while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
+      const { kv, revision } = await operation.get(key);
+      if (kv?.createRevision !== this.token) break;
+      seenAt = revision;
     }
+    this.lease.lose(`key ${key} was deleted`);
   }
 }
 
-export async function lock(context: Context, name: string, options?: LockOptions): Promise<Lock> {
-  checkArgument('the name of lock', name, is.string);
-  checkOptions('lock', options, LOCK);
-  return acquireOrExplain(context, exclusiveLock(name), options);
+/**
+ * Checks the arguments of a public method and calls `acquire`. A timeout error names the holder.
+ */
+export async function lock(
+  context: Context,
+  method: string,
+  wanted: Wanted,
+  options?: LockOptions,
+): Promise<Lock> {
+  checkCall(method, { name: wanted.name }, options, LOCK);
+  return acquire(context, wanted, options).catch((thrown) =>
+    rethrowWithHolder(context, thrown, (operation) => lockHolder(operation, wanted.blockers)),
+  );
 }
 
 export async function tryLock(
   context: Context,
   name: string,
-  options: TryLockOptions = {},
+  options?: TryLockOptions,
 ): Promise<Lock | null> {
-  checkArgument('the name of tryLock', name, is.string);
-  checkOptions('tryLock', options, TRY_LOCK);
+  checkCall('tryLock', { name }, options, TRY_LOCK);
   try {
     return await acquire(context, exclusiveLock(name), { ...options, waitMs: 0 });
   } catch (thrown) {
@@ -213,10 +213,8 @@ export async function withLock<R>(
   work: (lock: Lock) => R | Promise<R>,
   options?: LockOptions,
 ): Promise<R> {
-  checkArgument('the name of withLock', name, is.string);
-  checkArgument('the second argument of withLock', work, is.function);
-  checkOptions('withLock', options, LOCK);
-  const held = await acquireOrExplain(context, exclusiveLock(name), options);
+  checkCall('withLock', { work });
+  const held = await lock(context, 'withLock', exclusiveLock(name), options);
   try {
     const result = await supervise(
       context,
@@ -226,7 +224,7 @@ export async function withLock<R>(
     );
     const lost = held.lease.signal;
     if (!lost.aborted) return result;
-    const message = `the work is done, but lock ${name} was lost before its end`;
+    const message = `the work is done, but lock ${name} was lost while it ran`;
     const details = { maybeApplied: true, cause: lost.reason as unknown };
     throw new CoordinationError('COORDINATION_LEASE_LOST', message, details);
   } finally {
@@ -242,15 +240,14 @@ export class Semaphore {
     private readonly name: string,
     private readonly permits: number,
   ) {
-    checkArgument('the name of semaphore', name, is.string);
+    checkCall('semaphore', { name });
     checkArgument('the permits of semaphore', permits, is.integerFrom(1));
   }
 
   /** Acquires one of the permits, like {@link Coordinator.lock}. */
-  async acquire(options?: LockOptions): Promise<Lock> {
-    checkOptions('acquire', options, LOCK);
+  acquire(options?: LockOptions): Promise<Lock> {
     const { context, name, permits } = this;
-    return acquireOrExplain(context, { ...exclusiveLock(name), permits }, options);
+    return lock(context, 'acquire', { ...exclusiveLock(name), permits }, options);
   }
 }
 
@@ -261,31 +258,29 @@ export class ReadWriteLock {
     private readonly context: Context,
     private readonly name: string,
   ) {
-    checkArgument('the name of readWriteLock', name, is.string);
+    checkCall('readWriteLock', { name });
   }
 
   /** Acquires the lock together with other readers, like {@link Coordinator.lock}. */
-  async read(options?: LockOptions): Promise<Lock> {
-    checkOptions('read', options, LOCK);
+  read(options?: LockOptions): Promise<Lock> {
     const writers = { prefix: `${this.name}/write/`, matches: isReaderOrWriter };
     return this.#acquire('read', writers, options);
   }
 
   /** Acquires the lock alone, like {@link Coordinator.lock}. */
-  async write(options?: LockOptions): Promise<Lock> {
-    checkOptions('write', options, LOCK);
-    return this.#acquire('write', readersAndWritersOf(this.name), options);
+  write(options?: LockOptions): Promise<Lock> {
+    return this.#acquire('write', readWriteKeys(this.name), options);
   }
 
   #acquire(mode: string, blockers: OwnKeys, options?: LockOptions): Promise<Lock> {
     const { context, name } = this;
     const queue = `${name}/${mode}`;
-    const wanted = { ...exclusiveLock(name), queue, value: OF_READ_WRITE_LOCK, blockers };
-    return acquireOrExplain(context, wanted, options);
+    const wanted = { ...exclusiveLock(name), queue, value: READ_WRITE_LOCK_VALUE, blockers };
+    return lock(context, mode, wanted, options);
   }
 }
 
-function readersAndWritersOf(name: string): OwnKeys {
+function readWriteKeys(name: string): OwnKeys {
   const matches = (suffix: string, kv: KeyValue): boolean => {
     const [, id] = /^(?:read|write)\/(.+)$/s.exec(suffix) ?? [];
     return id !== undefined && isReaderOrWriter(id, kv);
@@ -295,40 +290,22 @@ function readersAndWritersOf(name: string): OwnKeys {
 
 function isReaderOrWriter(id: string, { lease, value }: KeyValue): boolean {
   // The keys of plain locks and elections have other values.
-  if (value.length > 0 && value.toString() !== OF_READ_WRITE_LOCK) return false;
+  if (value.length > 0 && value.toString() !== READ_WRITE_LOCK_VALUE) return false;
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
 
 /** The keys of all kinds of lock with this name, and of its election. */
-export function anyLockOf(name: string): OwnKeys {
-  const [plain, shared] = [candidatesOf(name), readersAndWritersOf(name)];
+export function anyLockKeys(name: string): OwnKeys {
+  const plain = candidateKeys(name);
+  const shared = readWriteKeys(name);
   return { ...plain, matches: (...key) => plain.matches(...key) || shared.matches(...key) };
 }
 
 /** The client with the oldest of these keys. */
-export async function lockHolder(
-  context: Context,
-  operation: Operation,
-  keys: OwnKeys,
-): Promise<Holder | undefined> {
-  const [owner] = (await readOldest(context.client, keys, 1, operation.request)).kvs;
-  const queue = owner?.key.toString('utf8', 0, owner.key.lastIndexOf('/')) ?? '';
-  return owner && readHolder(context, operation, queue, owner);
-}
-
-/** Like `acquire`, but a timeout error names the holder. */
-async function acquireOrExplain(
-  context: Context,
-  wanted: Wanted,
-  options?: LockOptions,
-): Promise<Lock> {
-  try {
-    return await acquire(context, wanted, options);
-  } catch (thrown) {
-    if (!hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) throw thrown;
-    const find = (operation: Operation) => lockHolder(context, operation, wanted.blockers);
-    throw await withHolder(context, thrown, find);
-  }
+export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<Holder | undefined> {
+  const [owner] = (await readOldest(operation.context.client, keys, 1, operation.request)).kvs;
+  if (owner === undefined) return undefined;
+  return readHolder(operation, owner.key.toString('utf8', 0, owner.key.lastIndexOf('/')), owner);
 }
 
 /**
@@ -340,111 +317,79 @@ export async function acquire(
   wanted: Wanted,
   options: LockOptions = {},
 ): Promise<Lock> {
-  const {
-    ttlMs = DEFAULT_TTL_MS,
-    waitMs = Infinity,
-    timeoutMs = context.defaultTimeoutMs,
-    signal,
-  } = options;
-  const askedAt = context.clock.now();
-  const until = askedAt + waitMs;
+  const { name } = wanted;
+  const wait = new Wait(context, options, `${name} was not free`, 'COORDINATION_LOCK_TIMEOUT');
   for (;;) {
-    // `waitMs` also covers time without a quorum, so requests may take that long.
-    const call = { signal, timeoutMs: Math.max(timeoutMs, until - context.clock.now()) };
-    const lease = await run(context, call, (operation) =>
-      Lease.grant(context, ttlMs, operation, context.prefix + wanted.name),
-    );
+    const lease = await wait.request((operation) => Lease.grant(operation, options.ttlMs, name));
     try {
-      const join = (operation: Operation) => joinQueue(context, operation, wanted, lease);
-      const position = await run(context, call, join, lease.signal);
-      const revision = position.isOwner
-        ? position.revision
-        : await waitInQueue(context, wanted, lease, position, { signal, waitMs }, until);
+      const position = await waitInQueue(context, wait, wanted, lease);
       lease.throwIfLost();
       context.signal.throwIfAborted();
-      return new Lock(context, wanted, lease, { ...position, revision }, askedAt);
+      return new Lock(context, wanted, lease, position, wait.startedAt);
     } catch (thrown) {
       const leaving = lease.close();
       // Wait for the revocation, because the caller's next attempt must not find this key.
       if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
       // Check for cancellation separately, because the caller's signal can also fire with
       // COORDINATION_LEASE_LOST, for another lease.
-      const isCancelled = signal?.aborted === true || context.signal.aborted;
-      const isLost = hasCode(thrown, 'COORDINATION_LEASE_LOST') || isLeaseNotFound(thrown);
+      const isCancelled = options.signal?.aborted === true || context.signal.aborted;
+      const isLost =
+        hasCode(thrown, 'COORDINATION_LEASE_LOST') || hasReason(thrown, 'LEASE_NOT_FOUND');
       if (isCancelled || !isLost) throw thrown;
     }
   }
 }
 
-function joinQueue(
-  context: Context,
-  operation: Operation,
-  wanted: Wanted,
-  { leaseId }: Lease,
-): Promise<QueuePosition> {
-  const { name, queue = name, value } = wanted;
-  const store = queueStore(context, operation, wanted);
-  return withLabel(putLabel(context, queue, leaseId), (label) =>
-    enqueue(store, rulesOf(wanted), leaseId, value, label),
-  );
-}
-
-/** Returns the revision at which the key was the oldest. */
+/** Creates the key. Returns its position with a revision at which it owned the lock. */
 async function waitInQueue(
   context: Context,
+  wait: Wait,
   wanted: Wanted,
-  lease: Lease,
-  position: QueuePosition,
-  { signal, waitMs }: LockOptions,
-  until: number,
-): Promise<number> {
-  const { name, queue = name } = wanted;
-  const timeoutError = (): CoordinationError => {
-    const message = `${name} was not free within ${waitMs} ms`;
-    return new CoordinationError('COORDINATION_LOCK_TIMEOUT', message, { retryable: true });
-  };
-  const untilOwner = (operation: Operation) =>
-    waitForOwnership(queueStore(context, operation, wanted), rulesOf(wanted), position);
-  const revision = await within(context, until - context.clock.now(), timeoutError, (late) =>
-    run(context, { signal, timeoutMs: Infinity }, untilOwner, lease.signal, late),
+  { leaseId, signal }: Lease,
+): Promise<QueuePosition> {
+  const { queue, value, blockers, permits } = wanted;
+  const rules = { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
+  const join = (operation: Operation) =>
+    withLabel(putLabel(context, queue, leaseId), (label) =>
+      enqueue(queueStore(operation, wanted), rules, leaseId, value, label),
+    );
+  const position = await wait.request(join, signal);
+  if (position.isOwner) return position;
+  const { key, createRevision } = position;
+  const revision = await wait.forOthers(
+    (operation) => waitForOwnership(queueStore(operation, wanted), rules, position),
+    signal,
   );
-  if (revision === null) throw leaseLost(`key ${position.key.toString()} was deleted`);
+  if (revision === null) throw leaseLost(`key ${key.toString()} was deleted`);
   // Update the label, which still has the time at which the wait began. The owner does not wait for
   // this write, and does not depend on it.
-  const relabel = {
-    compare: [isCreatedAt(position.key, position.createRevision)],
-    success: putLabel(context, queue, lease.leaseId),
-  };
-  context.client.txn(relabel, { signal: lease.signal }).catch(() => undefined);
-  return revision;
-}
-
-function rulesOf({ name, queue = name, blockers, permits }: Wanted): QueueRules {
-  return { prefix: `${queue}/`, blockedBy: blockers.prefix, permits };
+  const relabel = ifCreatedAt(key, createRevision, ...putLabel(context, queue, leaseId));
+  context.client.txn(relabel, { signal }).catch(() => undefined);
+  return { ...position, revision };
 }
 
 /** Returns a store that sends the queue's requests as part of `operation`. */
-function queueStore(context: Context, operation: Operation, wanted: Wanted): QueueStore {
-  const { client } = context;
-  const { blockers, permits } = wanted;
-  const isBlocker = (kv: KeyValue): boolean => isOwn(blockers, kv);
+function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueStore {
+  const { client } = operation.context;
   return {
     isUpToDate: false, // requests may go to any member
-    txn: (txn) => client.txn(txn, operation.repeatable),
+    txn: (txn) => operation.repeatableTxn(txn),
     async blockers(found, createRevision) {
       if (found.length < permits) {
         return (await ownAmong(client, blockers, found, operation.request)).reverse();
       }
       // With several permits, the release of any older key can make room.
-      if (permits === 1 && found.every(isBlocker)) return found;
+      if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
       // Older keys can only disappear, so it is safe to read at a later revision than `found`.
       const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);
       return kvs.filter((kv) => kv.createRevision < createRevision).reverse();
     },
     async untilDeleted(range, startRevision, isLast) {
-      await untilEvent(context, operation, range, { startRevision, noPut: true }, ({ kv }) =>
-        isLast(kv.key),
-      );
+      await untilEvent(operation, startRevision, {
+        ...range,
+        noPut: true,
+        isWanted: ({ kv }) => isLast(kv.key),
+      });
     },
   };
 }

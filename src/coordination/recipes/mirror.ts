@@ -1,26 +1,18 @@
-import type { KeyValue, KeyValueEvent, Watcher } from '../../client/types.js';
+import type { KeyValue, Watcher, WatchResponse } from '../../client/types.js';
+import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { CALL, checkArgument, checkCall } from '../arguments.js';
 import type { Decoder } from '../codecs.js';
-import { type Context, Operation, run } from '../context.js';
-import { CoordinationError, timedOut } from '../errors.js';
+import { type Context, type Operation, run, runUntil } from '../context.js';
+import { closed, CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
 import { keyText, prefixRange, toEntry } from '../values.js';
-import {
-  type ChangeEvent,
-  changes,
-  type DeleteEvent,
-  type PutEvent,
-  type Step,
-  toEvent,
-  toPut,
-} from './watch.js';
+import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
 import { callBack } from './work.js';
 
-/** The interval between the progress requests of `waitFor`. It doubles up to the maximum below. */
-const FIRST_PROGRESS_INTERVAL_MS = 1;
-const MAX_PROGRESS_INTERVAL_MS = 100;
+/** The intervals between the progress requests of `waitFor`. */
+const PROGRESS_BACKOFF = { firstMs: 1, maxMs: 100 };
 const DEFAULT_STALE_AFTER_MS = 10_000;
 /** How many times a mirror checks its freshness within `staleAfterMs`. */
 const CHECKS_PER_PERIOD = 4;
@@ -59,10 +51,9 @@ export async function mirror<T>(
   prefix: Key,
   options: MirrorOptions = {},
 ): Promise<LiveMap<T>> {
-  checkArgument('the prefix of mirror', prefix, is.bytes);
-  checkOptions('mirror', options, MIRROR);
-  const { signal, timeoutMs, staleAfterMs = DEFAULT_STALE_AFTER_MS } = options;
-  const map = new LiveMap(context, codec, prefix, { ...options, staleAfterMs });
+  checkCall('mirror', { prefix }, options, MIRROR);
+  const { signal, timeoutMs } = options;
+  const map = new LiveMap(context, codec, prefix, options);
   try {
     await map.waitFor(0, { signal, timeoutMs });
     return map;
@@ -73,44 +64,52 @@ export async function mirror<T>(
 }
 
 /** The entries that the codec accepts, and the errors for the keys that it rejects. */
-interface Content<T> {
-  readonly entries: Map<string, Entry<T>>;
-  readonly unreadable: Map<string, CoordinationError>;
-}
+class Content<T> {
+  readonly entries = new Map<string, Entry<T>>();
+  readonly unreadable = new Map<string, CoordinationError>();
 
-function emptyContent<T>(): Content<T> {
-  return { entries: new Map(), unreadable: new Map() };
+  /** Stores a key. Returns its entry, or the error if the codec rejects its value. */
+  put(kv: KeyValue, codec: Decoder<T>): Entry<T> | CoordinationError {
+    const key = kv.key.toString();
+    try {
+      const entry = toEntry(kv, codec);
+      this.entries.set(key, entry);
+      this.unreadable.delete(key);
+      return entry;
+    } catch (thrown) {
+      if (!(thrown instanceof CoordinationError)) throw thrown;
+      this.entries.delete(key);
+      this.unreadable.set(key, thrown);
+      return thrown;
+    }
+  }
 }
 
 /** A copy of all keys with a prefix, which is updated continuously. */
 export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   readonly #context: Context;
   readonly #codec: Decoder<T>;
-  readonly #onUnreadable: NonNullable<MirrorOptions['onUnreadable']>;
+  readonly #onUnreadable: (error: CoordinationError, key: string) => void;
   readonly #callBack: (listener: () => unknown) => void;
   readonly #staleAfterMs: number;
-  readonly #closed = new AbortController();
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   readonly #listeners = new Set<(event: ChangeEvent<T>) => void>();
   readonly #following: Promise<void>;
-  #content = emptyContent<T>();
+  #content = new Content<T>();
   /** An incomplete snapshot. Replaces `#content` when it is complete. */
-  #incoming: Content<T> | null = emptyContent();
+  #incoming: Content<T> | null = new Content();
   #revision = 0;
   #watcher: Watcher | null = null;
   /** The map has every write that was acknowledged before this time. */
   #confirmedAt: number;
 
-  /**
-   * @param options without `staleAfterMs`, the map makes no checks
-   * @internal
-   */
-  constructor(context: Context, codec: Decoder<T>, prefix: Key, options: MirrorOptions = {}) {
+  /** @internal */
+  constructor(context: Context, codec: Decoder<T>, prefix: Key, options: MirrorOptions) {
     const { logger } = context;
     const subject = { mirror: context.prefix + keyText(prefix) };
     const {
-      staleAfterMs = Infinity,
+      staleAfterMs = DEFAULT_STALE_AFTER_MS,
       onStale = (isStale) =>
         isStale && logger.warn({ ...subject, staleAfterMs }, 'a mirror is stale'),
       onUnreadable = (err, key) =>
@@ -118,11 +117,13 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     } = options;
     this.#context = context;
     this.#codec = codec;
-    this.#onUnreadable = onUnreadable;
     this.#callBack = (listener) => callBack(context, subject, listener);
+    this.#onUnreadable = (error, key) => this.#callBack(() => onUnreadable(error, key));
     this.#staleAfterMs = staleAfterMs;
     this.#confirmedAt = context.clock.now();
-    this.#following = this.#follow(prefix);
+    this.#following = runUntil(context, [this.signal], (operation) =>
+      this.#follow(operation, prefix),
+    ).catch((thrown) => this.#over.abort(thrown));
     if (staleAfterMs < Infinity) void this.#checkRepeatedly(prefixRange(prefix).key, onStale);
   }
 
@@ -132,7 +133,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
    * Also true after {@link LiveMap.signal} has fired.
    */
   get isStale(): boolean {
-    return this.#over.signal.aborted || this.#freshMs <= 0;
+    return this.signal.aborted || this.#freshMs <= 0;
   }
 
   /** The time until the map is stale. */
@@ -163,7 +164,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#content.entries.size;
   }
 
-  /** The value of a key. Keys include the prefix of `mirror`, but not that of the namespace. */
+  /** The value of a key. Keys include the prefix of `mirror`, but not the prefix of the namespace. */
   get(key: string): T | undefined {
     return this.#content.entries.get(key)?.value;
   }
@@ -216,38 +217,28 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /** Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT. */
   async waitFor(revision: number, call: Call = {}): Promise<void> {
     checkArgument('the revision of waitFor', revision, is.integerFrom(0));
-    checkOptions('waitFor', call, CALL);
+    checkCall('waitFor', {}, call);
     const { timeoutMs = this.#context.defaultTimeoutMs } = call;
     const { clock } = this.#context;
+    const isReached = () => this.#incoming === null && this.#revision >= revision;
     const wait = async (operation: Operation): Promise<void> => {
-      let intervalMs = FIRST_PROGRESS_INTERVAL_MS;
-      let nextRequestAt = clock.now();
-      while (this.#incoming !== null || this.#revision < revision) {
+      for (let requests = 0; !isReached(); requests++) {
         if (operation.leftMs <= 0) {
           throw timedOut(`the mirror has not reached revision ${revision} within ${timeoutMs} ms`);
         }
-        // If no key changes, only a progress notification reports the new revision. The
-        // notification also wakes this loop, so a request in every iteration would keep the client
-        // and the member busy.
-        if (clock.now() >= nextRequestAt) {
-          this.#watcher?.requestProgress();
-          nextRequestAt = clock.now() + intervalMs;
-          intervalMs = Math.min(2 * intervalMs, MAX_PROGRESS_INTERVAL_MS);
-        }
-        const woken = new AbortController();
-        const pauseMs = Math.min(nextRequestAt - clock.now(), operation.leftMs);
-        const pause = clock.sleep(Math.max(pauseMs, 0), woken.signal);
-        await Promise.race([this.#changed.wait(), pause]);
-        woken.abort(null);
+        // If no key changes, only a progress notification reports the new revision.
+        this.#watcher?.requestProgress();
+        const waitMs = Math.min(backoffMs(PROGRESS_BACKOFF, requests), operation.leftMs);
+        await this.#changed.waitUntil(isReached, clock, waitMs, operation.signal);
         operation.signal.throwIfAborted();
       }
     };
-    return run(this.#context, call, wait, this.#over.signal);
+    return run(this.#context, call, wait, this.signal);
   }
 
   /** Ends the updates. The map keeps its last state. */
   async close(): Promise<void> {
-    this.#closed.abort(new CoordinationError('COORDINATION_CLOSED', 'the mirror was closed'));
+    this.#over.abort(closed('the mirror'));
     await this.#following;
   }
 
@@ -256,21 +247,21 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.close();
   }
 
-  async #follow(prefix: Key): Promise<void> {
-    const operation = new Operation(this.#context, { timeoutMs: Infinity }, this.#closed.signal);
-    const options = {
+  async #follow(operation: Operation, prefix: Key): Promise<void> {
+    const steps = changes(operation, prefixRange(prefix), {
       from: 'snapshot',
-      onWatcher: (watcher: Watcher) => (this.#watcher = watcher),
-    } as const;
-    try {
-      for await (const step of changes(this.#context, operation, prefixRange(prefix), options)) {
-        this.#applyStep(step);
-        this.#changed.notifyAll();
+      onWatcher: (watcher) => (this.#watcher = watcher),
+    });
+    for await (const step of steps) {
+      if (step.type === 'page') {
+        for (const kv of step.kvs) this.#incoming?.put(kv, this.#codec);
+      } else if (step.type === 'changes') {
+        this.#apply(step.response);
+      } else if (step.type === 'synced') {
+        this.#replace(step.revision);
+      } else {
+        this.#incoming = new Content();
       }
-    } catch (thrown) {
-      this.#over.abort(operation.errorFor(thrown));
-    } finally {
-      operation.end();
       this.#changed.notifyAll();
     }
   }
@@ -286,46 +277,23 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       wasStale = !wasStale;
       this.#callBack(() => onStale(wasStale));
     };
+    // Learns the latest revision with a linearizable read, and waits until the map has it.
+    const catchUp = async (operation: Operation): Promise<void> => {
+      const { revision } = await operation.get(key, { countOnly: true });
+      await this.waitFor(revision, { timeoutMs: operation.leftMs });
+    };
     while (!signal.aborted) {
       await clock.sleep(wasStale ? intervalMs : Math.min(intervalMs, this.#freshMs), signal);
       report();
-      await this.#check(key, wasStale ? this.#staleAfterMs : this.#freshMs);
+      const sentAt = clock.now();
+      const call = { timeoutMs: wasStale ? this.#staleAfterMs : this.#freshMs };
+      await run(this.#context, call, catchUp, signal).then(
+        () => (this.#confirmedAt = sentAt),
+        // Whatever the reason, the map is not confirmed, and `isStale` reports that.
+        () => undefined,
+      );
       report();
     }
-  }
-
-  /** Learns the latest revision with a linearizable read, and waits until the map has it. */
-  async #check(key: Key, timeoutMs: number): Promise<void> {
-    const { client, clock } = this.#context;
-    const sentAt = clock.now();
-    const catchUp = async (operation: Operation): Promise<void> => {
-      const { header } = await client.get(key, { countOnly: true }, operation.request);
-      await this.waitFor(header.revision, { timeoutMs: operation.leftMs });
-    };
-    try {
-      await run(this.#context, { timeoutMs }, catchUp, this.#over.signal);
-      this.#confirmedAt = sentAt;
-    } catch {
-      // Whatever the reason, the map is not confirmed, and `isStale` reports that.
-    }
-  }
-
-  #applyStep(step: Step): void {
-    if (step.type === 'page') {
-      for (const kv of step.kvs) this.#addEntry(this.#incoming ?? this.#content, kv);
-    } else if (step.type === 'changes') {
-      this.#apply(step.events, step.revision);
-    } else if (step.type === 'synced') {
-      this.#replace(step.revision);
-    } else {
-      this.#incoming = emptyContent();
-    }
-  }
-
-  #addEntry({ entries, unreadable }: Content<T>, kv: KeyValue): void {
-    const read = catchBadValue(() => toEntry(kv, this.#codec));
-    if (read instanceof CoordinationError) unreadable.set(kv.key.toString('utf8'), read);
-    else entries.set(read.key, read);
   }
 
   /**
@@ -345,51 +313,40 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#content = after;
     this.#incoming = null;
     this.#revision = revision;
-    for (const [key, error] of after.unreadable) {
-      this.#callBack(() => this.#onUnreadable(error, key));
-    }
+    for (const [key, error] of after.unreadable) this.#onUnreadable(error, key);
     this.#notify(events);
   }
 
   /** Applies complete revisions before it calls the listeners. */
-  #apply(raw: readonly KeyValueEvent[], revision: number): void {
+  #apply({ header, events: raw }: WatchResponse): void {
+    const { entries, unreadable } = this.#content;
     const events: ChangeEvent<T>[] = [];
-    for (const one of raw) {
-      const read = catchBadValue(() => toEvent(one, this.#codec));
-      const event = read instanceof CoordinationError ? this.#removeUnreadable(one.kv, read) : read;
-      if (event?.type === 'put') this.#content.entries.set(event.key, event.entry);
-      else if (event?.type === 'delete') this.#content.entries.delete(event.key);
-      if (!(read instanceof CoordinationError)) this.#content.unreadable.delete(read.key);
-      if (event !== null) events.push(event);
+    for (const { type, kv } of raw) {
+      const key = kv.key.toString();
+      const deletion = { type: 'delete', key, revision: kv.modRevision } as const;
+      if (type === 'delete') {
+        entries.delete(key);
+        unreadable.delete(key);
+        events.push(deletion);
+        continue;
+      }
+      const previous = entries.get(key);
+      const stored = this.#content.put(kv, this.#codec);
+      if (stored instanceof CoordinationError) {
+        this.#onUnreadable(stored, key);
+        if (previous !== undefined) events.push({ ...deletion, previous });
+      } else {
+        events.push(toPut(stored));
+      }
     }
     // The header revision of an unsynced watch is ahead of its events, so prefer the last event's.
-    this.#revision = Math.max(this.#revision, raw.at(-1)?.kv.modRevision ?? revision);
+    this.#revision = Math.max(this.#revision, raw.at(-1)?.kv.modRevision ?? header.revision);
     this.#notify(events);
-  }
-
-  /** Removes a key whose new value cannot be decoded. */
-  #removeUnreadable(kv: KeyValue, error: CoordinationError): ChangeEvent<T> | null {
-    const key = kv.key.toString('utf8');
-    this.#content.unreadable.set(key, error);
-    this.#callBack(() => this.#onUnreadable(error, key));
-    const previous = this.#content.entries.get(key);
-    return previous === undefined
-      ? null
-      : { type: 'delete', key, revision: kv.modRevision, previous };
   }
 
   #notify(events: readonly ChangeEvent<T>[]): void {
     for (const event of events) {
       for (const listener of [...this.#listeners]) this.#callBack(() => listener(event));
     }
-  }
-}
-
-function catchBadValue<R>(read: () => R): R | CoordinationError {
-  try {
-    return read();
-  } catch (thrown) {
-    if (thrown instanceof CoordinationError) return thrown;
-    throw thrown;
   }
 }

@@ -1,33 +1,19 @@
-import { hasReason } from '../../client/errors.js';
-import { kvsOf, opGet, opPut } from '../../client/messages.js';
+import { ignoreReason } from '../../client/errors.js';
+import { rangeResult, opGet, opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
-import {
-  type Context,
-  isLeaseNotFound,
-  type Operation,
-  type RecordLease,
-  run,
-  untilClosed,
-} from '../context.js';
-import { CoordinationError, hasCode } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease, revoke, secondsOf } from '../lease.js';
+import { CALL, checkCall } from '../arguments.js';
+import { type Context, type Operation, type RecordLease, run, untilClosed } from '../context.js';
+import { CoordinationError } from '../errors.js';
+import { Lease, revoke, toTtlSeconds } from '../lease.js';
 import type { Call, Holder } from '../types.js';
 import { isCreatedAt } from '../values.js';
-import {
-  type Operations,
-  putLabel,
-  readHolder,
-  readIfPermitted,
-  withHolder,
-  withLabel,
-} from './holder.js';
+import { putLabel, readHolder, readIfPermitted, rethrowWithHolder, withLabel } from './holder.js';
 import { Lock } from './lock.js';
 import { DONE } from './own-keys.js';
-import { type ReadResult, waitUntil } from './watch.js';
+import { Wait } from './watch.js';
 import { type Claim, createClaim, supervise } from './work.js';
 
 /*
@@ -54,7 +40,7 @@ const SHARING_FRACTION = 0.05;
 /** Limited because an expiring lease deletes all its keys at once, which delays other requests. */
 const MAX_RECORDS_PER_LEASE = 5_000;
 /** The delay before a retry after the cluster has refused a record or its lease. */
-const REFUSED_PAUSE_MS = 1_000;
+const RETRY_DELAY_MS = 1_000;
 
 /** The options of {@link Coordinator.once}. `signal` has no effect after the work has begun. */
 export interface OnceOptions extends Call {
@@ -101,29 +87,28 @@ export async function once<R>(
   work: (claim: Claim) => R | Promise<R>,
   options: OnceOptions = {},
 ): Promise<OnceResult<R>> {
-  checkArgument('the key of once', key, is.string);
-  checkArgument('the work of once', work, is.function);
-  checkOptions('once', options, ONCE);
-  const claimed = await claimUnlessDone(context, key, options);
+  checkCall('once', { name: key, work }, options, ONCE);
+  const { keepMs = DEFAULT_KEEP_MS } = options;
+  const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown) =>
+    rethrowWithHolder(context, thrown, (operation) => claimHolder(operation, key)),
+  );
   if (claimed === null) return { ran: false };
   const { lock } = claimed;
-  void keepRecordLease(untilClosed(context), claimed, options.keepMs ?? DEFAULT_KEEP_MS);
+  void keepRecordLease(untilClosed(context), claimed, keepMs);
   const stopped = new AbortController();
   const removeListener = onAbort(lock.signal, () => stopped.abort(lock.signal.reason));
   try {
     const signals = { stop: stopped.signal };
-    const claim = createClaim(key, lock.token, lock.lease, signals);
+    const claim = createClaim(lock.lease, signals, { key, token: lock.token });
     const subject = { once: context.prefix + key };
     const value = await supervise(context, subject, signals, () => work(claim));
     // After a success there is nothing to stop. After a failure, the release fires the signal.
     removeListener();
-    const { signal } = lock.lease;
-    const wasLost = signal.aborted;
-    const reason: unknown = signal.reason;
+    const loss: unknown = lock.lease.signal.reason;
     // Record success even if the claim was lost. Otherwise work that blocks the event loop would
     // run on every client.
     const wasClaimed = await recordAsDone(context, claimed, options);
-    if (wasLost || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', reason);
+    if (loss !== undefined || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', loss);
     return { ran: true, value };
   } finally {
     await lock.release();
@@ -132,14 +117,10 @@ export async function once<R>(
 }
 
 /** The client that runs the work of this key. */
-export async function claimHolder(
-  context: Context,
-  operation: Operation,
-  key: string,
-): Promise<Holder | undefined> {
-  const kv = await readIfPermitted(context, operation, key);
+export async function claimHolder(operation: Operation, key: string): Promise<Holder | undefined> {
+  const kv = await readIfPermitted(operation, key);
   const isClaim = kv !== undefined && kv.lease !== 0n && kv.value.toString() === RUNNING;
-  return isClaim ? readHolder(context, operation, key, kv) : undefined;
+  return isClaim ? readHolder(operation, key, kv) : undefined;
 }
 
 /** All that is needed to run the work and to record its result. */
@@ -149,31 +130,31 @@ interface Claimed {
 }
 
 /** Waits until this client has claimed the work. Returns null if the work is already done. */
-async function claimUnlessDone(
+function claimUnlessDone(
   context: Context,
   key: string,
+  keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
-  const { ttlMs = DEFAULT_TTL_MS, keepMs = DEFAULT_KEEP_MS } = options;
-  const askedAt = context.clock.now();
-  const claimOrRead = async (operation: Operation): Promise<ReadResult<Claimed | null>> => {
+  const wait = new Wait(context, options, `another client has not finished ${key}`);
+  return wait.untilFound({ key }, async (operation) => {
     for (;;) {
-      const { header, kvs } = await context.client.get(key, {}, operation.request);
-      const [kv] = kvs;
-      if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: header.revision };
+      const { kv, revision } = await operation.get(key);
+      if (kv !== undefined) return isDone(kv) ? { found: null } : { nothingAt: revision };
       const recordLease = chooseRecordLease(context, keepMs);
-      await renewOrGrant(context, operation, recordLease);
-      const lock = await tryToClaim(context, operation, key, ttlMs, askedAt);
-      if (lock !== null) return { found: { lock, recordLease } };
+      await renewOrGrant(operation, recordLease);
+      const lease = await Lease.grant(operation, options.ttlMs, key);
+      let lock: Lock | undefined;
+      try {
+        lock = await tryToClaim(operation, key, lease, wait.startedAt).catch(
+          ignoreReason('LEASE_NOT_FOUND'),
+        );
+      } finally {
+        if (lock === undefined) void lease.close();
+      }
+      if (lock !== undefined) return { found: { lock, recordLease } };
     }
-  };
-  const awaited = { what: `another client has not finished ${key}`, range: { key }, filter: {} };
-  try {
-    return await waitUntil(context, options, awaited, claimOrRead);
-  } catch (thrown) {
-    if (!hasCode(thrown, 'COORDINATION_TIMEOUT')) throw thrown;
-    throw await withHolder(context, thrown, (operation) => claimHolder(context, operation, key));
-  }
+  });
 }
 
 function isDone({ key, value }: KeyValue): boolean {
@@ -181,42 +162,32 @@ function isDone({ key, value }: KeyValue): boolean {
   if (state === DONE || state === RUNNING) return state === DONE;
   throw new CoordinationError(
     'COORDINATION_BAD_VALUE',
-    `key ${key.toString()} has a value that once has not written: use another key`,
+    `key ${key.toString()} has a value that was not written by once: use another key`,
   );
 }
 
-/** Returns the claim, or null if another client was faster or the lease was lost meanwhile. */
+/** Returns the claim, or undefined if another client was faster or the lease was lost meanwhile. */
 async function tryToClaim(
-  context: Context,
   operation: Operation,
   key: string,
-  ttlMs: number,
+  lease: Lease,
   askedAt: number,
-): Promise<Lock | null> {
-  const lease = await Lease.grant(context, ttlMs, operation, context.prefix + key);
-  try {
-    const create = opPut(key, RUNNING, { lease: lease.leaseId });
-    const send = (label: Operations) => {
-      const success = [create, ...label, opGet(key)];
-      const txn = { compare: [isCreatedAt(key, 0)], success, failure: [opGet(key)] };
-      return context.client.txn(txn, operation.repeatable);
-    };
-    const { header, responses } = await withLabel(putLabel(context, key, lease.leaseId), send);
-    operation.signal.throwIfAborted();
-    // The lease identifies the claim, even if the request was retried after a lost response.
-    const [kv] = kvsOf(responses.at(-1));
-    if (kv?.lease === lease.leaseId && !lease.signal.aborted) {
-      const position = { ...kv, revision: header.revision };
-      return new Lock(context, { kind: 'claim', name: key }, lease, position, askedAt);
-    }
-  } catch (thrown) {
-    if (!isLeaseNotFound(thrown)) {
-      void lease.close();
-      throw thrown;
-    }
-  }
-  void lease.close();
-  return null;
+): Promise<Lock | undefined> {
+  const { context } = operation;
+  const { leaseId } = lease;
+  const { header, responses } = await withLabel(putLabel(context, key, leaseId), (label) =>
+    operation.repeatableTxn({
+      compare: [isCreatedAt(key, 0)],
+      success: [opPut(key, RUNNING, { lease: leaseId }), ...label, opGet(key)],
+      failure: [opGet(key)],
+    }),
+  );
+  operation.signal.throwIfAborted();
+  // The lease identifies the claim, even if the request was retried after a lost response.
+  const [kv] = rangeResult(responses.at(-1));
+  if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
+  const position = { ...kv, revision: header.revision };
+  return new Lock(context, { kind: 'claim', name: key }, lease, position, askedAt);
 }
 
 /**
@@ -225,7 +196,7 @@ async function tryToClaim(
  */
 function chooseRecordLease(context: Context, keepMs: number): RecordLease {
   const { clock, closing, random, recordLeases } = context;
-  const ttlSeconds = secondsOf(keepMs);
+  const ttlSeconds = toTtlSeconds(keepMs);
   const now = clock.now();
   for (const lease of recordLeases) {
     const excess = lease.ttlSeconds / ttlSeconds - 1;
@@ -253,21 +224,13 @@ function chooseRecordLease(context: Context, keepMs: number): RecordLease {
   return lease;
 }
 
-async function renewOrGrant(
-  { client }: Context,
-  operation: Operation,
-  { id, ttlSeconds }: RecordLease,
-): Promise<void> {
-  try {
-    if ((await client.leaseKeepAlive(id, operation.request)).TTL > 0) return;
-  } catch (thrown) {
-    if (!isLeaseNotFound(thrown)) throw thrown;
-  }
-  try {
-    await client.leaseGrant(ttlSeconds, id, operation.repeatable);
-  } catch (thrown) {
-    if (!hasReason(thrown, 'LEASE_EXISTS')) throw thrown;
-  }
+async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLease): Promise<void> {
+  const { client } = operation.context;
+  const renewed = await client
+    .leaseKeepAlive(id, operation.request)
+    .catch(ignoreReason('LEASE_NOT_FOUND'));
+  if (renewed !== undefined && renewed.TTL > 0) return;
+  await client.leaseGrant(ttlSeconds, id, operation.repeatable).catch(ignoreReason('LEASE_EXISTS'));
 }
 
 /**
@@ -278,13 +241,13 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
   const { clock } = context;
   const { signal } = claimed.lock.lease;
   const secure = (lease: RecordLease): Promise<boolean> =>
-    run(context, { signal }, (operation) => renewOrGrant(context, operation, lease)).then(
+    run(context, { signal }, (operation) => renewOrGrant(operation, lease)).then(
       () => true,
       () => false,
     );
   for (;;) {
     const sharedMs = Math.min(claimed.recordLease.sharedUntil - clock.now(), DEFAULT_KEEP_MS);
-    await clock.sleep(Math.max(sharedMs, REFUSED_PAUSE_MS), signal);
+    await clock.sleep(Math.max(sharedMs, RETRY_DELAY_MS), signal);
     if (signal.aborted) return;
     const current = chooseRecordLease(context, keepMs);
     if (await secure(current)) claimed.recordLease = current;
@@ -309,18 +272,12 @@ async function recordAsDone(
   const record = [opPut(key, DONE, { lease: recordLease.id })];
   // The record keeps the create revision, so a repeated request has the same result.
   const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
-  const write = async (operation: Operation): Promise<boolean> => {
-    for (;;) {
-      try {
-        await renewOrGrant(context, operation, recordLease);
-        context.closing.open.delete(recordLease);
-        return (await context.client.txn(txn, operation.repeatable)).succeeded;
-      } catch (thrown) {
-        if (!hasReason(thrown, 'NO_SPACE') || operation.leftMs <= REFUSED_PAUSE_MS) throw thrown;
-        await context.clock.sleep(REFUSED_PAUSE_MS, operation.signal);
-      }
-    }
-  };
+  const write = (operation: Operation) =>
+    operation.retryOn('NO_SPACE', RETRY_DELAY_MS, async () => {
+      await renewOrGrant(operation, recordLease);
+      context.closing.open.delete(recordLease);
+      return (await operation.repeatableTxn(txn)).succeeded;
+    });
   try {
     return await run(untilClosed(context), { timeoutMs }, write);
   } catch (thrown) {

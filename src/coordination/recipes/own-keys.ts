@@ -1,10 +1,7 @@
 import type { Client } from '../../client/client.js';
-import { hasReason } from '../../client/errors.js';
-import { pagesOf, toBuffer } from '../../client/ranges.js';
-import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
-import type { Context } from '../context.js';
-import { badArgument } from '../errors.js';
-import { oldestIn, prefixRange } from '../values.js';
+import { hasReason, ignoreReason } from '../../client/errors.js';
+import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
+import type { Bytes, CallOptions, KeyValue } from '../../client/types.js';
 
 /*
  * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. Data and the
@@ -13,7 +10,10 @@ import { oldestIn, prefixRange } from '../values.js';
  * below a reserved prefix.
  */
 
-const RESERVED = '/@raftkv/';
+export const RESERVED = '/@raftkv/';
+/** The keys that show who owns an item of `assign`, and who runs a tick of a job. */
+export const ITEM_KEYS = `${RESERVED}assign/items/`;
+export const RUN_KEYS = `${RESERVED}job/active/runs/`;
 
 /** The value of a key of `once` whose work is done. */
 export const DONE = 'done';
@@ -28,8 +28,8 @@ const CONCURRENT_READS = 32;
  * values tell them apart. A key with neither value, as Go's recipe and raftkv 0.2.0 write it,
  * counts for both.
  */
-export const OF_READ_WRITE_LOCK = '@raftkv/read-write-lock';
-export const OF_PLAIN_LOCK = '@raftkv/lock';
+export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
+export const PLAIN_LOCK_VALUE = '@raftkv/lock';
 
 /**
  * Whether the last segment of the name is `read` or `write`. The name needs no slash of its own,
@@ -37,19 +37,6 @@ export const OF_PLAIN_LOCK = '@raftkv/lock';
  */
 export function endsLikeMode(name: string): boolean {
   return /(^|\/)(read|write)$/.test(name);
-}
-
-/** The prefix of one kind of keys of a job or an assignment. */
-export function reservedPrefix(name: string, kind: 'job/' | 'assign/'): string {
-  return name + RESERVED + kind;
-}
-
-/**
- * Throws if the name is reserved, so that one job's or assignment's keys never mix with another's.
- */
-export function requireUnreserved({ prefix }: Context, name: string): void {
-  if (!`${prefix}${name}/`.includes(RESERVED)) return;
-  throw badArgument(`${RESERVED} is reserved, but is part of ${prefix}${name}/: use another name`);
 }
 
 /** The keys of a recipe. */
@@ -61,13 +48,13 @@ export interface OwnKeys {
   readonly hasLeaders?: boolean;
 }
 
-function suffixOf({ prefix }: OwnKeys, { key }: KeyValue): string {
+function keySuffix({ prefix }: OwnKeys, { key }: KeyValue): string {
   return key.toString('latin1', toBuffer(prefix).length);
 }
 
 /** Whether the key's form shows that it is the recipe's. This is enough for a newly created key. */
 export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
-  return keys.matches(suffixOf(keys, kv), kv);
+  return keys.matches(keySuffix(keys, kv), kv);
 }
 
 /** Whether the suffix is the key's own lease ID. npm's `etcd3` writes it in decimal digits. */
@@ -90,8 +77,10 @@ export async function ownAmong(
     });
     await Promise.all(reads);
   }
-  return own.sort((a, b) => a.createRevision - b.createRevision);
+  return own.sort(oldestFirst);
 }
+
+const oldestFirst = (a: KeyValue, b: KeyValue) => a.createRevision - b.createRevision;
 
 /**
  * A leader can proclaim with a different lease than it campaigned with. This happens with Go's
@@ -99,7 +88,7 @@ export async function ownAmong(
  */
 function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
   if (keys.hasLeaders !== true || kv.version === 1 || kv.lease === 0n) return false;
-  return !isOwn(keys, kv) && ANY_LEASE_ID.test(suffixOf(keys, kv)) && kv.value.toString() !== DONE;
+  return !isOwn(keys, kv) && ANY_LEASE_ID.test(keySuffix(keys, kv)) && kv.value.toString() !== DONE;
 }
 
 /**
@@ -107,22 +96,20 @@ function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
  * the length of the name distinguishes a leader from data such as `user/1`.
  */
 async function wasCreatedAsOwn(client: Client, keys: OwnKeys, kv: KeyValue, call?: CallOptions) {
-  try {
-    const { kvs } = await client.get(kv.key, { revision: kv.createRevision }, call);
-    return kvs.some((created) => isOwn(keys, created));
-  } catch (thrown) {
-    if (!hasReason(thrown, 'COMPACTED')) throw thrown;
-    return CHOSEN_LEASE_ID.test(suffixOf(keys, kv));
-  }
+  const read = await client
+    .get(kv.key, { revision: kv.createRevision }, call)
+    .catch(ignoreReason('COMPACTED'));
+  if (read === undefined) return CHOSEN_LEASE_ID.test(keySuffix(keys, kv));
+  return read.kvs.some((created) => isOwn(keys, created));
 }
 
 /** The keys of the clients that own or wait for a lock, or that campaign in an election. */
-export function candidatesOf(name: string): OwnKeys {
-  const isOfOther = ({ value }: KeyValue) =>
-    endsLikeMode(name) && value.toString() === OF_READ_WRITE_LOCK;
+export function candidateKeys(name: string): OwnKeys {
+  const isReadWriteLock = ({ value }: KeyValue) =>
+    endsLikeMode(name) && value.toString() === READ_WRITE_LOCK_VALUE;
   return {
     prefix: `${name}/`,
-    matches: (suffix, kv) => namesLease(suffix, kv.lease) && !isOfOther(kv),
+    matches: (suffix, kv) => namesLease(suffix, kv.lease) && !isReadWriteLock(kv),
     hasLeaders: true,
   };
 }
@@ -131,39 +118,30 @@ export function candidatesOf(name: string): OwnKeys {
  * Reads up to `limit` of the recipe's oldest keys, and at least one if there is any. This takes one
  * request, unless unrelated keys with the prefix are older.
  */
-export async function readOldest(
-  client: Client,
-  keys: OwnKeys,
-  limit: number,
-  call?: CallOptions,
-): Promise<GetResponse> {
-  const range = prefixRange(keys.prefix);
-  const response = await client.get(range.key, oldestIn(range, limit), call);
+export async function readOldest(client: Client, keys: OwnKeys, limit: number, call?: CallOptions) {
+  const { key, rangeEnd } = prefixRange(keys.prefix);
+  const oldest = { rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit } as const;
+  const response = await client.get(key, oldest, call);
   const kvs = await ownAmong(client, keys, response.kvs, call);
-  if (kvs.length > 0 || !response.more) return { ...response, kvs };
+  if (kvs.length > 0 || !response.more) return { kvs, revision: response.header.revision };
   return scanOldest(client, keys, limit, call);
 }
 
 /** Reads all keys with the prefix in pages, and returns the `limit` oldest own keys. */
-export async function scanOldest(
-  client: Client,
-  keys: OwnKeys,
-  limit: number,
-  call?: CallOptions,
-): Promise<GetResponse> {
+export async function scanOldest(client: Client, keys: OwnKeys, limit: number, call?: CallOptions) {
   const { key, rangeEnd } = prefixRange(keys.prefix);
   for (;;) {
-    // Only the header of the first page has the revision at which all pages are read.
-    let first: GetResponse | undefined;
+    let revision = 0;
     let kvs: KeyValue[] = [];
     try {
       for await (const page of pagesOf(client, key, { rangeEnd }, call)) {
-        first ??= page;
+        // Only the header of the first page has the revision at which all pages are read.
+        revision ||= page.header.revision;
         kvs = [...kvs, ...(await ownAmong(client, keys, page.kvs, call))]
-          .sort((a, b) => a.createRevision - b.createRevision)
+          .sort(oldestFirst)
           .slice(0, limit);
       }
-      return { ...(first as GetResponse), kvs };
+      return { kvs, revision };
     } catch (thrown) {
       if (!hasReason(thrown, 'COMPACTED')) throw thrown;
     }

@@ -1,15 +1,14 @@
 import { ClientError } from '../../client/errors.js';
 import { opDelete } from '../../client/messages.js';
-import type { KeyValue, KeyValueEvent } from '../../client/types.js';
+import type { KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
-import { is } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { checkCall, checkOptions } from '../arguments.js';
 import type { Codec } from '../codecs.js';
 import { type Context, type Operation, run, untilClosed } from '../context.js';
 import type { Call } from '../types.js';
-import { decodeValue, encodeValue, isCreatedAt, prefixRange } from '../values.js';
-import { isOwn, type OwnKeys, readOldest } from './own-keys.js';
-import { WAIT, type WaitOptions, waitUntil } from './watch.js';
+import { decodeValue, encodeValue, ifCreatedAt } from '../values.js';
+import { readOldest } from './own-keys.js';
+import { newKeyFilter, WAIT, Wait, type WaitOptions } from './watch.js';
 
 /**
  * How many of the oldest items one request reads. If another client takes the first one, the next
@@ -33,12 +32,12 @@ export class Queue<out T, in Input = T> {
     private readonly codec: Codec<T, Input>,
     private readonly name: string,
   ) {
-    checkArgument('the name of queue', name, is.string);
+    checkCall('queue', { name });
   }
 
   /** Appends an item. After an error with `maybeApplied`, it may be in the queue. */
   async add(item: Input, call: Call = {}): Promise<void> {
-    checkOptions('add', call, CALL);
+    checkCall('add', {}, call);
     const { client, random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
     const key = `${this.name}/${formatPaddedId(id)}`;
@@ -56,22 +55,22 @@ export class Queue<out T, in Input = T> {
    */
   async take(options: WaitOptions = {}): Promise<T> {
     checkOptions('take', options, WAIT);
-    const items: OwnKeys = { prefix: `${this.name}/`, matches: isItem };
-    const awaited = {
-      what: `queue ${this.name} had nothing`,
-      range: prefixRange(items.prefix),
-      filter: { noDelete: true },
-      isWanted: ({ kv }: KeyValueEvent) => isOwn(items, kv),
-    };
-    const { client } = this.context;
-    return waitUntil<T>(this.context, options, awaited, async (operation) => {
+    const { context, name } = this;
+    const items = { prefix: `${name}/`, matches: isItem };
+    const wait = new Wait(context, options, `no item arrived in queue ${name}`);
+    return wait.untilFound<T>(newKeyFilter(items), async (operation) => {
       for (;;) {
-        const { header, kvs } = await readOldest(client, items, READ_ITEMS, operation.request);
-        if (kvs.length === 0) return { nothingAt: header.revision };
+        const { kvs, revision } = await readOldest(
+          context.client,
+          items,
+          READ_ITEMS,
+          operation.request,
+        );
+        if (kvs.length === 0) return { nothingAt: revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.
           const found = decodeValue(item, this.codec);
-          if (await this.#isTaken(item, operation, options.timeoutMs)) return { found };
+          if (await this.#tryToTake(item, operation, options.timeoutMs)) return { found };
         }
         // Other clients took all of these. There may be more items.
       }
@@ -82,20 +81,17 @@ export class Queue<out T, in Input = T> {
    * Deletes the item, unless another client did. The caller's signal does not abort this request,
    * because the item could be deleted without being delivered.
    */
-  async #isTaken(
+  async #tryToTake(
     { key, createRevision }: KeyValue,
     taking: Operation,
     timeoutMs?: number,
   ): Promise<boolean> {
-    const txn = { compare: [isCreatedAt(key, createRevision)], success: [opDelete(key)] };
+    const txn = ifCreatedAt(key, createRevision, opDelete(key));
+    const send = (operation: Operation) => operation.txn(txn);
     for (;;) {
       taking.signal.throwIfAborted();
       try {
-        return (
-          await run(untilClosed(this.context), { timeoutMs }, ({ request }) =>
-            this.context.client.txn(txn, request),
-          )
-        ).succeeded;
+        return (await run(untilClosed(this.context), { timeoutMs }, send)).succeeded;
       } catch (thrown) {
         if (!(thrown instanceof ClientError) || !thrown.retryable || taking.leftMs <= 0) {
           throw thrown;

@@ -1,18 +1,18 @@
-import { ClientError } from '../../client/errors.js';
-import { compare, opPut } from '../../client/messages.js';
-import type { Bytes, KeyValueEvent } from '../../client/types.js';
+import { ClientError, ignoreReason } from '../../client/errors.js';
+import { opPut } from '../../client/messages.js';
+import type { Bytes } from '../../client/types.js';
 import { is, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions } from '../arguments.js';
+import { CALL, checkCall } from '../arguments.js';
 import type { Encoder } from '../codecs.js';
-import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
-import { CoordinationError } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease } from '../lease.js';
+import { type Context, type Operation, run, runUntil } from '../context.js';
+import { closed, CoordinationError } from '../errors.js';
+import { Lease } from '../lease.js';
 import type { Call, Key } from '../types.js';
-import { encodeValue, keyText } from '../values.js';
+import { encodeValue, isModifiedAt, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
 /** The delay before `update` retries while the key is being registered again. */
-const RETRY_PAUSE_MS = 100;
+const RETRY_DELAY_MS = 100;
 
 /** The options of {@link Coordinator.register}. */
 export interface RegisterOptions extends Call {
@@ -32,12 +32,10 @@ export async function register<T>(
   value: T,
   options: RegisterOptions = {},
 ): Promise<Registration<T>> {
-  checkArgument('the key of register', key, is.bytes);
-  checkOptions('register', options, REGISTER);
-  const { ttlMs = DEFAULT_TTL_MS } = options;
+  checkCall('register', { key }, options, REGISTER);
   const bytes = encodeValue(key, value, codec);
   return run(context, options, async (operation) => {
-    const lease = await Lease.grant(context, ttlMs, operation, context.prefix + keyText(key));
+    const lease = await Lease.grant(operation, options.ttlMs, keyText(key));
     try {
       // The put is unconditional, because the latest registration wins.
       const { header } = await context.client.put(
@@ -46,18 +44,12 @@ export async function register<T>(
         { lease: lease.leaseId },
         operation.repeatable,
       );
-      return new Registration(context, key, { bytes, codec, ttlMs }, lease, header.revision);
+      return new Registration(context, codec, key, bytes, lease, header.revision);
     } catch (thrown) {
       void lease.close();
       throw thrown;
     }
   });
-}
-
-interface RegisteredValue<T> {
-  bytes: Bytes;
-  readonly codec: Encoder<T>;
-  readonly ttlMs: number;
 }
 
 /**
@@ -68,16 +60,17 @@ export class Registration<in T = string> implements AsyncDisposable {
   /** The key, without the prefix of the namespace. */
   readonly key: string;
   readonly #context: Context;
+  readonly #codec: Encoder<T>;
   readonly #rawKey: Key;
-  readonly #value: RegisteredValue<T>;
   readonly #over = new AbortController();
   readonly #finished: Promise<void>;
+  #bytes: Bytes;
   #lease: Lease;
   /**
    * The IDs of all leases that the key had. A lost lease, and the key with it, can still exist for
    * a while.
    */
-  readonly #ownLeases: Set<bigint>;
+  readonly #ownLeases = new Set<bigint>();
   /**
    * The revision of this registration's latest write. Writes up to it never count as conflicts,
    * because a restore changes their lease IDs.
@@ -87,19 +80,25 @@ export class Registration<in T = string> implements AsyncDisposable {
   /** @internal */
   constructor(
     context: Context,
+    codec: Encoder<T>,
     key: Key,
-    value: RegisteredValue<T>,
+    bytes: Bytes,
     lease: Lease,
     revision: number,
   ) {
     this.key = keyText(key);
     this.#context = context;
     this.#rawKey = key;
-    this.#value = value;
+    this.#codec = codec;
+    this.#bytes = bytes;
     this.#lease = lease;
-    this.#ownLeases = new Set([lease.leaseId]);
+    this.#ownLeases.add(lease.leaseId);
     this.#revision = revision;
-    this.#finished = this.#run(revision);
+    this.#finished = runUntil(context, [this.signal], (operation) =>
+      this.#keepRegistered(operation),
+    )
+      .catch((thrown) => this.#over.abort(thrown))
+      .then(() => this.#lease.close());
   }
 
   /**
@@ -112,15 +111,18 @@ export class Registration<in T = string> implements AsyncDisposable {
 
   /** Writes a new value. Rejects with COORDINATION_CONFLICT if another client has put the key. */
   async update(value: T, call: Call = {}): Promise<void> {
-    checkOptions('update', call, CALL);
-    const before = this.#value.bytes;
+    checkCall('update', {}, call);
+    const before = this.#bytes;
     // From now on, a repeated registration writes the new value, even if this update fails.
-    this.#value.bytes = encodeValue(this.key, value, this.#value.codec);
+    this.#bytes = encodeValue(this.key, value, this.#codec);
+    // If the lease is lost, `#keepRegistered` registers the key again with a new one.
+    const put = (operation: Operation) =>
+      operation.retryOn('LEASE_NOT_FOUND', RETRY_DELAY_MS, () => this.#putIfOwn(operation));
     try {
-      await run(this.#context, call, (operation) => this.#update(operation), this.#over.signal);
+      await run(this.#context, call, put, this.signal);
     } catch (thrown) {
       if (thrown instanceof ClientError && thrown.code === 'CLIENT_REJECTED') {
-        this.#value.bytes = before;
+        this.#bytes = before;
       }
       throw thrown;
     }
@@ -128,9 +130,7 @@ export class Registration<in T = string> implements AsyncDisposable {
 
   /** Deletes the key, unless another client has put it. Takes at most two seconds. */
   async close(): Promise<void> {
-    this.#over.abort(
-      new CoordinationError('COORDINATION_CLOSED', `registration ${this.key} is closed`),
-    );
+    this.#over.abort(closed(`registration ${this.key}`));
     await this.#finished;
   }
 
@@ -139,47 +139,27 @@ export class Registration<in T = string> implements AsyncDisposable {
     return this.close();
   }
 
-  async #update(operation: Operation): Promise<void> {
-    for (;;) {
-      try {
-        await this.#putIfOwn(operation);
-        return;
-      } catch (thrown) {
-        // `#run` registers the key again, with a new lease.
-        if (!isLeaseNotFound(thrown) || operation.leftMs <= 0) throw thrown;
-        await this.#context.clock.sleep(RETRY_PAUSE_MS, operation.signal);
-      }
-    }
-  }
-
-  /**
-   * Puts the key if it is absent or ours. Returns the revision. Rejects with COORDINATION_CONFLICT.
-   */
-  async #putIfOwn(operation: Operation): Promise<number> {
-    const { client } = this.#context;
+  /** Puts the key if it is absent or ours. Otherwise rejects with COORDINATION_CONFLICT. */
+  async #putIfOwn(operation: Operation): Promise<void> {
+    const key = this.#rawKey;
     const lease = this.#lease;
     for (;;) {
-      const [kv] = (await client.get(this.#rawKey, {}, operation.request)).kvs;
+      const { kv } = await operation.get(key);
       if (kv !== undefined && kv.modRevision > this.#revision && !this.#ownLeases.has(kv.lease)) {
-        const conflict = new CoordinationError(
-          'COORDINATION_CONFLICT',
-          `another has put key ${this.key}`,
-        );
-        this.#over.abort(conflict);
-        throw conflict;
+        const message = `another client has written key ${this.key}`;
+        this.#over.abort(new CoordinationError('COORDINATION_CONFLICT', message));
+        throw this.signal.reason;
       }
-      const compared = compare(this.#rawKey, 'modRevision', '=', kv?.modRevision ?? 0);
-      const put = opPut(this.#rawKey, this.#value.bytes, { lease: lease.leaseId });
       try {
-        const { succeeded, header } = await client.txn(
-          { compare: [compared], success: [put] },
-          operation.repeatable,
-        );
+        const { succeeded, header } = await operation.repeatableTxn({
+          compare: [isModifiedAt(key, kv?.modRevision)],
+          success: [opPut(key, this.#bytes, { lease: lease.leaseId })],
+        });
         if (!succeeded) continue;
         this.#revision = header.revision;
-        return header.revision;
+        return;
       } catch (thrown) {
-        if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
+        lease.loseIfNotFound(thrown);
         throw thrown;
       }
     }
@@ -188,42 +168,20 @@ export class Registration<in T = string> implements AsyncDisposable {
   /**
    * Registers the key again when it is deleted or its lease is lost, until another client puts it.
    */
-  async #run(revision: number): Promise<void> {
-    const operation = new Operation(this.#context, { timeoutMs: Infinity }, this.#over.signal);
-    try {
-      for (let from = revision; ;) {
-        await this.#untilChanged(operation, from + 1);
-        const old = this.#lease;
-        if (old.signal.aborted) {
-          const name = this.#context.prefix + this.key;
-          this.#lease = await Lease.grant(this.#context, this.#value.ttlMs, operation, name);
-          this.#ownLeases.add(this.#lease.leaseId);
-        }
-        from = await this.#putIfOwn(operation).catch((thrown: unknown) => {
-          if (isLeaseNotFound(thrown)) return from;
-          throw thrown;
-        });
-        if (old !== this.#lease) void old.close();
+  async #keepRegistered(operation: Operation): Promise<never> {
+    for (;;) {
+      const old = this.#lease;
+      await untilEvent(operation, this.#revision + 1, {
+        key: this.#rawKey,
+        isWanted: ({ type, kv }) => type === 'delete' || !this.#ownLeases.has(kv.lease),
+        wake: old.signal,
+      });
+      if (old.signal.aborted) {
+        this.#lease = await Lease.grant(operation, old.ttlMs, this.key);
+        this.#ownLeases.add(this.#lease.leaseId);
       }
-    } catch (thrown) {
-      this.#over.abort(operation.errorFor(thrown));
-    } finally {
-      operation.end();
-      await this.#lease.close();
-    }
-  }
-
-  /** Resolves when the key is deleted, another client writes it, or its lease is lost. */
-  async #untilChanged({ signal }: Operation, startRevision: number): Promise<void> {
-    const lease = this.#lease;
-    const isChanged = ({ type, kv }: KeyValueEvent) =>
-      type === 'delete' || !this.#ownLeases.has(kv.lease);
-    const event = (operation: Operation) =>
-      untilEvent(this.#context, operation, { key: this.#rawKey }, { startRevision }, isChanged);
-    try {
-      await run(this.#context, { signal }, event, lease.signal);
-    } catch (thrown) {
-      if (thrown !== lease.signal.reason || signal.aborted) throw thrown;
+      await this.#putIfOwn(operation).catch(ignoreReason('LEASE_NOT_FOUND'));
+      if (old !== this.#lease) void old.close();
     }
   }
 }

@@ -22,19 +22,19 @@ export interface Item {
   readonly checksum: number;
 }
 
-/** A live replica. */
-export interface Replica {
+/** The list of a live replica. */
+export interface ItemList {
   readonly lease: string;
   /** The checksums of the items that it lists. */
   readonly checksums: ReadonlySet<number>;
 }
 
 /** What a replica does with the items that it lists. */
-export interface Share {
+interface Share {
   /** The items that the replica owns and keeps. It releases all other items that it owns. */
-  readonly keep: readonly string[];
+  readonly keep: string[];
   /** The items without an owner that it takes. */
-  readonly take: readonly string[];
+  readonly take: string[];
 }
 
 /** Converts names to items, without duplicates and in the same order on every replica. */
@@ -59,44 +59,38 @@ export function decodeList(list: string): Set<number> {
 
 /**
  * @param self the lease of this replica
- * @param ownerOf the lease of the owner. Undefined: the item is free
+ * @param findOwner returns the lease of the owner, or undefined if the item is free
  */
-export function shareOf(
+export function computeShare(
   self: string,
   items: readonly Item[],
-  replicas: readonly Replica[],
-  ownerOf: (item: string) => string | undefined,
+  lists: readonly ItemList[],
+  findOwner: (item: string) => string | undefined,
 ): Share {
   // Order by a hash of the lease ID, because etcd assigns IDs in sequence and the order should
   // differ between assignments.
-  const rank = ({ lease }: Replica) => crc32(Buffer.from(lease));
-  const ordered = [...replicas].sort((a, b) => rank(a) - rank(b));
-  const listing = ({ checksum }: Item) => ordered.filter((one) => one.checksums.has(checksum));
+  const rank = ({ lease }: ItemList) => crc32(Buffer.from(lease));
+  const ordered = lists.toSorted((a, b) => rank(a) - rank(b));
   const groups = groupBy(items, ({ checksum }) =>
-    replicas.map(({ checksums }) => (checksums.has(checksum) ? 1 : 0)).join(''),
+    ordered.map(({ checksums }) => (checksums.has(checksum) ? 1 : 0)).join(''),
   );
-  const shares = [...groups.values()].map((group) => {
-    const leases = listing(group[0] as Item).map(({ lease }) => lease);
-    const names = group.map(({ name }) => name);
-    return shareOfGroup(self, leases, names, ownerOf);
-  });
-  return { keep: shares.flatMap(({ keep }) => keep), take: shares.flatMap(({ take }) => take) };
-}
-
-/** Distributes the free items in order, so that replicas do not compete for them. */
-function shareOfGroup(
-  self: string,
-  leases: readonly string[],
-  items: readonly string[],
-  ownerOf: (item: string) => string | undefined,
-): Share {
-  const byOwner = groupBy(items, ownerOf);
-  const free = byOwner.get(undefined) ?? [];
-  for (const [position, lease] of leases.entries()) {
-    const quota = Math.ceil((items.length - position) / leases.length);
-    const keep = (byOwner.get(lease) ?? []).slice(0, quota);
-    const take = free.splice(0, quota - keep.length);
-    if (lease === self) return { keep, take };
+  const share: Share = { keep: [], take: [] };
+  for (const [listedBy, group] of groups) {
+    const replicas = ordered.filter((_, index) => listedBy[index] === '1');
+    const byOwner = groupBy(
+      group.map(({ name }) => name),
+      findOwner,
+    );
+    // Distribute the free items in order, so that replicas do not compete for them.
+    const free = byOwner.get(undefined) ?? [];
+    for (const [position, { lease }] of replicas.entries()) {
+      const quota = Math.ceil((group.length - position) / replicas.length);
+      const keep = (byOwner.get(lease) ?? []).slice(0, quota);
+      const take = free.splice(0, quota - keep.length);
+      if (lease !== self) continue;
+      share.keep.push(...keep);
+      share.take.push(...take);
+    }
   }
-  return { keep: [], take: [] };
+  return share;
 }

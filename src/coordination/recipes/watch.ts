@@ -1,13 +1,21 @@
-import { ClientError } from '../../client/errors.js';
+import { ClientError, hasReason } from '../../client/errors.js';
 import { pagesOf } from '../../client/ranges.js';
-import type { KeyValue, KeyValueEvent, Watcher, WatchRequestOptions } from '../../client/types.js';
+import type {
+  KeyValue,
+  KeyValueEvent,
+  Watcher,
+  WatchRequestOptions,
+  WatchResponse,
+} from '../../client/types.js';
+import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkOptions, PREFIX_OR_KEY } from '../arguments.js';
+import { CALL, checkArgument, checkOptions, keyOr } from '../arguments.js';
 import type { Decoder } from '../codecs.js';
-import { type Context, iterate, type Operation, run, within } from '../context.js';
-import { timedOut } from '../errors.js';
+import { type Context, iterate, type Operation, run, setTimer, type Task } from '../context.js';
+import { CoordinationError, type CoordinationErrorCode } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
 import { type KeySelector, prefixRange, toEntry } from '../values.js';
+import { isOwn, type OwnKeys } from './own-keys.js';
 
 /** Selects one key in calls that take a prefix by default. */
 export interface SingleKey {
@@ -86,19 +94,19 @@ export function watch<T>(
   target: Key | SingleKey,
   options: WatchOptions = {},
 ): AsyncIterable<WatchEvent<T>> {
-  checkArgument('the prefix of watch', target, PREFIX_OR_KEY);
+  checkArgument('the prefix of watch', target, keyOr('key'));
   checkOptions('watch', options, WATCH);
   const { from = 'now', withPrevious = false } = options;
   const range =
     typeof target === 'object' && 'key' in target ? { key: target.key } : prefixRange(target);
   return iterate(context, options, async function* (operation) {
-    for await (const step of changes(context, operation, range, { from, prevKv: withPrevious })) {
+    for await (const step of changes(operation, range, { from, prevKv: withPrevious })) {
       if (step.type === 'page') {
         for (const kv of step.kvs) yield toPut(toEntry(kv, codec));
-      } else if (step.type !== 'changes') {
-        yield step;
+      } else if (step.type === 'changes') {
+        for (const event of step.response.events) yield toEvent(event, codec);
       } else {
-        for (const event of step.events) yield toEvent(event, codec);
+        yield step;
       }
     }
   });
@@ -112,24 +120,20 @@ export function toPut<T>(entry: Entry<T>): PutEvent<T> {
 export type ChangeEvent<T> = PutEvent<T> | DeleteEvent<T>;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE */
-export function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Decoder<T>): ChangeEvent<T> {
+function toEvent<T>({ type, kv, prevKv }: KeyValueEvent, codec: Decoder<T>): ChangeEvent<T> {
   const previous = prevKv && { previous: toEntry(prevKv, codec) };
   return type === 'put'
     ? { ...toPut(toEntry(kv, codec)), ...previous }
-    : { type, key: kv.key.toString('utf8'), revision: kv.modRevision, ...previous };
+    : { type, key: kv.key.toString(), revision: kv.modRevision, ...previous };
 }
 
-/** A page of the existing keys, or the changes up to a revision. */
-export type Step =
+/** A page of the existing keys, or a response of the watch. */
+type Step =
   | { readonly type: 'page'; readonly kvs: readonly KeyValue[] }
-  | {
-      readonly type: 'changes';
-      readonly events: readonly KeyValueEvent[];
-      readonly revision: number;
-    }
+  | { readonly type: 'changes'; readonly response: WatchResponse }
   | SyncEvent;
 
-export interface ChangesOptions {
+interface ChangesOptions {
   readonly from: 'now' | 'snapshot' | number;
   readonly prevKv?: boolean;
   /** Called with each new watch. */
@@ -141,11 +145,12 @@ export interface ChangesOptions {
  * before the watch received them, yields `resync` and a new snapshot.
  */
 export async function* changes(
-  { client }: Context,
   operation: Operation,
   { key, rangeEnd }: KeySelector,
   { from, prevKv = false, onWatcher }: ChangesOptions,
-): AsyncGenerator<Step, void, void> {
+): AsyncIterable<Step> {
+  const { client } = operation.context;
+  const { signal } = operation;
   for (let start = from; ; start = 'snapshot') {
     try {
       let startRevision = typeof start === 'number' ? start : 0;
@@ -160,49 +165,53 @@ export async function* changes(
         rangeEnd,
         startRevision,
         prevKv,
-        signal: operation.signal,
+        signal,
       });
       onWatcher?.(watcher);
       if (startRevision === 0) yield { type: 'synced', revision: await watcher.created };
-      for await (const { events, header } of watcher) {
-        yield { type: 'changes', events, revision: header.revision };
-      }
-      throw operation.signal.reason;
+      for await (const response of watcher) yield { type: 'changes', response };
+      throw signal.reason;
     } catch (thrown) {
-      const revision = compactRevisionOf(thrown);
-      if (revision === null) throw thrown;
-      yield { type: 'resync', revision };
+      if (!(thrown instanceof ClientError) || thrown.reason !== 'COMPACTED') throw thrown;
+      yield { type: 'resync', revision: thrown.compactRevision };
     }
   }
 }
 
-/** Returns the oldest revision that remains, or null if the error is not about a compaction. */
-function compactRevisionOf(thrown: unknown): number | null {
-  return thrown instanceof ClientError && thrown.reason === 'COMPACTED'
-    ? thrown.compactRevision
-    : null;
+/** Selects the events that end a wait. */
+interface EventFilter extends KeySelector, Pick<WatchRequestOptions, 'noPut' | 'noDelete'> {
+  /** Default: all events of the range that are not omitted. */
+  readonly isWanted?: (event: KeyValueEvent) => boolean;
+  /** Ends the wait without an event. */
+  readonly wake?: AbortSignal;
+}
+
+/** Selects the puts of a recipe's keys. */
+export function newKeyFilter(keys: OwnKeys): EventFilter {
+  return { ...prefixRange(keys.prefix), noDelete: true, isWanted: ({ kv }) => isOwn(keys, kv) };
 }
 
 /**
- * Waits for an event that `isWanted` accepts. Returns false if the start revision was compacted, in
- * which case the caller must read the keys again. Rejects with the operation's abort reason or with
- * CLIENT_REJECTED.
+ * Waits for an event from `startRevision` on. Returns false if that revision was compacted or `wake`
+ * fired, in which case the caller must read the keys again. Rejects with the operation's abort
+ * reason or with CLIENT_REJECTED.
  */
 export async function untilEvent(
-  { client }: Context,
-  { signal }: Operation,
-  { key, rangeEnd }: KeySelector,
-  options: WatchRequestOptions,
-  isWanted: (event: KeyValueEvent) => boolean = () => true,
+  { context, signal }: Operation,
+  startRevision: number,
+  { key, isWanted = () => true, wake, ...options }: EventFilter,
 ): Promise<boolean> {
+  const watcher = context.client.watch(key, { ...options, startRevision, signal });
+  const removeListener = wake && onAbort(wake, () => watcher.close());
   try {
-    for await (const { events } of client.watch(key, { ...options, rangeEnd, signal })) {
-      if (events.some(isWanted)) return true;
-    }
+    for await (const { events } of watcher) if (events.some(isWanted)) return true;
   } catch (thrown) {
-    if (compactRevisionOf(thrown) !== null) return false;
+    if (hasReason(thrown, 'COMPACTED')) return false;
     throw thrown;
+  } finally {
+    removeListener?.();
   }
+  if (wake?.aborted && !signal.aborted) return false;
   throw signal.reason;
 }
 
@@ -217,34 +226,55 @@ export interface WaitOptions extends Call {
 
 export const WAIT: Rules<WaitOptions> = { waitMs: is.number, ...CALL };
 
-/** The result of a read, or the revision at which nothing was found. */
-export type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };
+/** The time limits of a call that waits for other clients. */
+export class Wait {
+  readonly startedAt: number;
 
-/**
- * Calls `read` until it finds something, and waits for an event in `range` between calls. It waits
- * at most `waitMs`, including time without a quorum. Each `read` may take at least `timeoutMs`.
- */
-export async function waitUntil<T>(
-  context: Context,
-  options: WaitOptions,
-  awaited: {
-    readonly what: string;
-    readonly range: KeySelector;
-    readonly filter: WatchRequestOptions;
-    readonly isWanted?: (event: KeyValueEvent) => boolean;
-  },
-  read: (operation: Operation) => Promise<ReadResult<T>>,
-): Promise<T> {
-  const { waitMs = Infinity, timeoutMs = context.defaultTimeoutMs, signal } = options;
-  const until = context.clock.now() + waitMs;
-  const leftMs = (): number => until - context.clock.now();
-  const timeoutError = () => timedOut(`${awaited.what} within ${waitMs} ms`);
-  for (;;) {
-    const result = await run(context, { signal, timeoutMs: Math.max(timeoutMs, leftMs()) }, read);
-    if ('found' in result) return result.found;
-    const filter = { ...awaited.filter, startRevision: result.nothingAt + 1 };
-    const event = (operation: Operation) =>
-      untilEvent(context, operation, awaited.range, filter, awaited.isWanted);
-    await within(context, leftMs(), timeoutError, (late) => run(context, { signal }, event, late));
+  /** @param what says what did not happen, for the error after `waitMs` */
+  constructor(
+    private readonly context: Context,
+    private readonly options: WaitOptions,
+    private readonly what: string,
+    private readonly code: CoordinationErrorCode = 'COORDINATION_TIMEOUT',
+  ) {
+    this.startedAt = context.clock.now();
+  }
+
+  get #leftMs(): number {
+    return this.startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
+  }
+
+  /**
+   * Runs requests. They get the rest of `waitMs`, which also covers time without a quorum, but at
+   * least `timeoutMs`.
+   */
+  request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
+    const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;
+    const call = { signal, timeoutMs: Math.max(timeoutMs, this.#leftMs) };
+    return run(this.context, call, work, ...signals);
+  }
+
+  /** Runs `work`, which waits for other clients, and aborts it when `waitMs` has passed. */
+  async forOthers<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
+    const { context, options, what, code } = this;
+    const error = () =>
+      new CoordinationError(code, `${what} within ${options.waitMs} ms`, { retryable: true });
+    if (this.#leftMs <= 0) throw error();
+    const late = new AbortController();
+    const cancelTimer = setTimer(context, this.#leftMs, () => late.abort(error()));
+    const call = { signal: options.signal, timeoutMs: Infinity };
+    return run(context, call, work, ...signals, late.signal).finally(cancelTimer);
+  }
+
+  /** Calls `read` until it finds something, and waits for an event between the calls. */
+  async untilFound<T>(filter: EventFilter, read: Task<ReadResult<T>>): Promise<T> {
+    for (;;) {
+      const result = await this.request(read);
+      if ('found' in result) return result.found;
+      await this.forOthers((operation) => untilEvent(operation, result.nothingAt + 1, filter));
+    }
   }
 }
+
+/** The result of a read, or the revision at which nothing was found. */
+type ReadResult<T> = { readonly found: T } | { readonly nothingAt: number };

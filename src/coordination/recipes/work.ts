@@ -1,17 +1,15 @@
 import { backoffMs } from '../../lib/backoff.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
-import { type Context, isLeaseNotFound, Operation, run } from '../context.js';
-import { CoordinationError } from '../errors.js';
-import { DEFAULT_TTL_MS, Lease } from '../lease.js';
-import type { Operations } from './holder.js';
+import { badArgument, closed, CoordinationError } from '../errors.js';
+import { type Context, Operation, runUntil, setTimer, type Task, untilClosed } from '../context.js';
+import { Lease } from '../lease.js';
+import { RESERVED } from './own-keys.js';
 
 /* Code shared by the recipes that call the application's functions. */
 
-const MAX_RETRY_PAUSE_MS = 60_000;
-const BACKOFF = { firstMs: 1_000, maxMs: MAX_RETRY_PAUSE_MS };
-/** Half of the default limit on operations per transaction, because nested operations count too. */
-const WRITES_PER_TXN = 64;
+const MAX_BACKOFF_MS = 60_000;
+const BACKOFF = { firstMs: 1_000, maxMs: MAX_BACKOFF_MS };
 /** How long work may take to stop after its signal has fired. */
 const SLOW_STOP_MS = 10_000;
 
@@ -31,17 +29,34 @@ export interface Claim {
 }
 
 /** The signals that end work. */
-export interface WorkSignals {
+interface WorkSignals {
   /** Tells the work to stop. It must also fire when the lease is lost. */
   readonly stop: AbortSignal;
   /** Fires when the work has lost its right to run. Without it, the work is never abandoned. */
   readonly lost?: AbortSignal;
 }
 
-export function createClaim(key: string, token: number, lease: Lease, signals: WorkSignals): Claim {
+/** The signals of the work for a tick or an item. */
+export class WorkControl {
+  readonly #stop = new AbortController();
+  readonly #lost = new AbortController();
+  readonly stop: AbortSignal = this.#stop.signal;
+  readonly lost: AbortSignal = this.#lost.signal;
+
+  abort(reason: unknown): void {
+    this.#stop.abort(reason);
+  }
+
+  lose(reason: unknown): void {
+    this.#lost.abort(reason);
+    this.abort(reason);
+  }
+}
+
+/** @param fields `key`, `token`, and what the recipe adds to a claim */
+export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: Fields) {
   return {
-    key,
-    token,
+    ...fields,
     get signal() {
       // Reading the lease's signal checks the clock, which may abort `stop`.
       void lease.signal;
@@ -75,143 +90,132 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
  * @param subject the fields that name the work in the log
  */
 export async function supervise<R>(
-  { clock, deadlines, logger }: Context,
+  context: Context,
   subject: object,
   { stop, lost }: WorkSignals,
   work: () => R | Promise<R>,
 ): Promise<R> {
+  const { logger } = context;
   const cleanUps: (() => void)[] = [];
-  const afterGrace = (signal: AbortSignal, onDeadline: () => void): void => {
-    const removeListener = onAbort(signal, () => {
-      const id = deadlines.add({ deadline: clock.now() + SLOW_STOP_MS, onDeadline });
-      cleanUps.push(() => deadlines.delete(id));
-    });
-    cleanUps.push(removeListener);
-  };
+  const afterGrace = (signal: AbortSignal, onDeadline: () => void) =>
+    cleanUps.push(
+      onAbort(signal, () => cleanUps.push(setTimer(context, SLOW_STOP_MS, onDeadline))),
+    );
   afterGrace(stop, () => {
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
     logger.warn(fields, 'work still runs after its signal has fired');
   });
   const working = (async () => work())();
-  const logEnd = (err?: Error) => logger.warn({ ...subject, err }, 'abandoned work has ended');
-  const abandoned = new Promise<never>((_resolve, reject) => {
-    if (lost === undefined) return;
-    afterGrace(lost, () => {
-      reject(asError(lost.reason));
-      working.then(
-        () => logEnd(),
-        (thrown) => logEnd(asError(thrown)),
-      );
-    });
-  });
   try {
-    return await Promise.race([working, abandoned]);
+    return await new Promise((resolve, reject) => {
+      working.then(resolve, reject);
+      if (lost === undefined) return;
+      afterGrace(lost, () => {
+        reject(asError(lost.reason));
+        void working
+          .then(() => undefined, asError)
+          .then((err) => logger.warn({ ...subject, err }, 'abandoned work has ended'));
+      });
+    });
   } finally {
     for (const cleanUp of cleanUps) cleanUp();
   }
 }
 
 /**
- * Repeats `attempt` until it returns or `signal` fires. Never rejects.
- * @param onFailure receives each failure that is not caused by `signal`
+ * A replica's participation in a job or an assignment. It calls `takePart` with a lease, and with a
+ * new one after each loss, until it is closed.
  */
-export async function repeatUntilDone(
-  { clock }: Context,
-  signal: AbortSignal,
-  onFailure: (error: Error) => void,
-  attempt: () => unknown,
-): Promise<void> {
-  let retries = 0;
-  while (!signal.aborted) {
-    const begunAt = clock.now();
-    try {
-      await attempt();
-      return;
-    } catch (thrown) {
-      if (!isAbort(thrown, signal)) onFailure(asError(thrown));
-    }
-    // Reset the backoff if the work ran for a long time before it failed.
-    if (clock.now() - begunAt > MAX_RETRY_PAUSE_MS) retries = 0;
-    if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
-  }
-}
-
-/** A replica's participation in a job or an assignment. */
-interface Participant {
-  readonly kind: 'job' | 'assignment';
+export abstract class Participant {
+  /** Its requests continue while the coordinator is closing. */
+  readonly context: Context;
+  /** The name including the namespace, for log messages. */
   readonly name: string;
-  readonly ttlMs: number | undefined;
-  /** Is aborted when the participant or its coordinator is closed. */
-  readonly closer: AbortController;
-  readonly onFailure: (error: Error) => void;
-  readonly takePart: (lease: Lease) => Promise<void>;
-  /** Resolves when all work has ended, including work whose lease was lost. */
-  readonly untilEnded: () => Promise<unknown>;
-}
+  readonly #closer = new AbortController();
+  /** Fires when the participant or its coordinator is closed. */
+  readonly closed: AbortSignal = this.#closer.signal;
+  readonly #finished: Promise<void>;
 
-/**
- * Calls `takePart` with a lease, and with a new one after each loss, until it is closed.
- * @returns a function that closes the participant and waits for its work
- */
-export function participate(context: Context, participant: Participant): () => Promise<void> {
-  const { kind, name, ttlMs = DEFAULT_TTL_MS, closer, onFailure } = participant;
-  const { signal } = closer;
-  const removeListener = onAbort(context.signal, () => closer.abort(context.signal.reason));
-  const finished = repeatUntilDone(context, signal, onFailure, async () => {
-    while (!signal.aborted) {
-      const lease = await run(context, { signal, timeoutMs: Infinity }, (operation) =>
-        Lease.grant(context, ttlMs, operation, name),
-      );
-      context.closing.waitFor({ name }, lease.signal);
-      await participant.takePart(lease);
+  constructor(context: Context, name: string, ttlMs: number | undefined) {
+    this.context = untilClosed(context);
+    this.name = context.prefix + name;
+    // The keys of one job or assignment must never mix with the keys of another.
+    if (`${this.name}/`.includes(RESERVED)) {
+      throw badArgument(`${this.name}/ contains ${RESERVED}, which is reserved: use another name`);
     }
-  });
-  return async () => {
-    removeListener();
-    closer.abort(new CoordinationError('COORDINATION_CLOSED', `${kind} ${name} is closed`));
-    await finished;
-    await participant.untilEnded();
-  };
-}
-
-/**
- * Runs the loop of a replica until its lease is lost or a signal fires. If the cluster refuses a
- * request, the loop begins again after a pause, and the lease and the work continue meanwhile.
- */
-export async function runWhileLeased(
-  context: Context,
-  lease: Lease,
-  signals: readonly AbortSignal[],
-  onFailure: (error: Error) => void,
-  loop: (operation: Operation) => Promise<void>,
-): Promise<void> {
-  const operation = new Operation(context, { timeoutMs: Infinity }, lease.signal, ...signals);
-  await repeatUntilDone(context, operation.signal, onFailure, async () => {
-    try {
-      await loop(operation);
-    } catch (thrown) {
-      if (isLeaseNotFound(thrown)) lease.lose(`lease ${lease.id} has run out or was revoked`);
-      if (!operation.signal.aborted) throw thrown;
-    }
-  });
-  operation.end();
-}
-
-/**
- * Sends any number of independent writes, which must do no harm if they are repeated.
- * @returns the revision after the last one. Undefined if there is none
- */
-export async function writeAll(
-  { client }: Context,
-  operation: Operation,
-  writes: Operations,
-): Promise<number | undefined> {
-  let revision: number | undefined;
-  for (let first = 0; first < writes.length; first += WRITES_PER_TXN) {
-    const success = writes.slice(first, first + WRITES_PER_TXN);
-    revision = (await client.txn({ success }, operation.repeatable)).header.revision;
+    const { signal } = context;
+    signal.throwIfAborted();
+    const removeListener = onAbort(signal, () => this.#closer.abort(signal.reason));
+    this.#finished = this.repeatUntilDone(this.closed, async () => {
+      for (;;) {
+        const lease = await runUntil(context, [this.closed], (operation) =>
+          Lease.grant(operation, ttlMs, name),
+        );
+        context.closing.waitFor(this.name, lease.signal);
+        await this.takePart(lease);
+      }
+    }).finally(removeListener);
   }
-  return revision;
+
+  /** Reports an error after which the participant tries again. */
+  abstract onFailure(error: Error): void;
+
+  protected abstract takePart(lease: Lease): Promise<void>;
+
+  /** Resolves when all work has ended or was abandoned, including work whose lease was lost. */
+  protected abstract untilEnded(): Promise<unknown>;
+
+  /** Stops the work and waits for it. */
+  async close(): Promise<void> {
+    this.#closer.abort(closed(this.name));
+    await this.#finished;
+    await this.untilEnded();
+  }
+
+  /**
+   * Repeats `attempt` until it returns or `signal` fires. Never rejects.
+   * @param onFailure receives each failure that is not caused by `signal`
+   */
+  async repeatUntilDone(
+    signal: AbortSignal,
+    attempt: () => unknown,
+    onFailure = (error: Error) => this.onFailure(error),
+  ): Promise<void> {
+    const { clock } = this.context;
+    let retries = 0;
+    while (!signal.aborted) {
+      const begunAt = clock.now();
+      try {
+        await attempt();
+        return;
+      } catch (thrown) {
+        if (!isAbort(thrown, signal)) onFailure(asError(thrown));
+      }
+      // Reset the backoff if the work ran for a long time before it failed.
+      if (clock.now() - begunAt > MAX_BACKOFF_MS) retries = 0;
+      if (!signal.aborted) await clock.sleep(backoffMs(BACKOFF, retries++), signal);
+    }
+  }
+
+  /**
+   * Runs the loop of a replica until its lease is lost or a signal fires. If the cluster refuses a
+   * request, the loop begins again after a backoff, and the lease and the work continue meanwhile.
+   */
+  async runWhileLeased(lease: Lease, signals: AbortSignal[], loop: Task<unknown>): Promise<void> {
+    const operation = new Operation(
+      this.context,
+      { timeoutMs: Infinity },
+      lease.signal,
+      ...signals,
+    );
+    await this.repeatUntilDone(operation.signal, () =>
+      loop(operation).catch((thrown) => {
+        lease.loseIfNotFound(thrown);
+        if (!operation.signal.aborted) throw thrown;
+      }),
+    );
+    operation.end();
+  }
 }
 
 /** Calls an application's listener. If it throws, the error is only logged. */

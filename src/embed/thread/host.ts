@@ -16,7 +16,7 @@ import { hasData } from '../../storage/data-directory.js';
 import { DirectoryLockedError } from '../../storage/errors.js';
 import { lockDirectory } from '../../storage/leveldb/directory-lock.js';
 import {
-  connectPrivately,
+  hasEmbeddedMember,
   listenPrivately,
   memberSocket,
   nodesDirectory,
@@ -36,7 +36,7 @@ const RETRY_MS = 25;
  */
 const FIRST_LEADER_TIMEOUTS = 5;
 
-export interface HostParts extends MemberPlan {
+interface HostParts extends MemberPlan {
   readonly logger: Logger;
   /** Stops the member, or cancels its start. */
   readonly signal: AbortSignal;
@@ -92,12 +92,13 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
       const wasRemoved = !existsSync(directory);
       if (!(thrown instanceof DirectoryLockedError || wasRemoved)) throw thrown;
     }
-    const socket = await connectPrivately(memberSocket(dataDir));
-    socket?.destroy();
-    if (socket !== null) break;
+    if (await hasEmbeddedMember(dataDir)) break;
     // A thread that holds the lock normally starts listening almost at once.
     if (performance.now() > deadline) {
-      throw new DirectoryLockedError(dataDir, 'a process that is suspended, or of another user');
+      throw new DirectoryLockedError(
+        dataDir,
+        'a process that is suspended or belongs to another user',
+      );
     }
     await sleep(RETRY_MS);
   } while (!signal.aborted);
@@ -172,7 +173,8 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
   if (unused.length === 0) return;
   const remedy =
     'If this replica had another name, peer address or folder, set dataDir to its old directory. ' +
-    'Keep those of other replicas that are down. set-aside-* has the data of an earlier cluster';
+    'Keep the directories of other replicas that are down. ' +
+    'A folder named set-aside-* contains the data of an earlier cluster';
   logger.warn({ dataDir, unused, remedy }, 'starting without data, although there are old files');
 }
 
@@ -191,7 +193,7 @@ async function explainOldFiles(
   const { isStopped, leaderId, log } = server.member.consensus;
   if (!isLate || over.aborted || isStopped || leaderId !== null || log.lastIndex === 0) return;
   const remedy =
-    'Start the other replicas. If they are gone for good, keep the data with ' +
+    'Start the other replicas. If they are lost permanently, keep the data with ' +
     `\`raftkv repair --data-dir ${dataDir}\`, or stop all replicas and delete this directory`;
   logger.warn({ dataDir, remedy }, 'the files of an earlier start have no leader');
 }

@@ -24,16 +24,16 @@ import {
   STATE_INTERVAL_MS,
   TRANSFER_LEADERSHIP,
 } from '../protocol.js';
-import { StateReader } from './member-state.js';
-import { Session } from './session.js';
+import { stateReader } from './member-state.js';
+import { NodeSession } from './session.js';
 
 /** Serves the nodes of one member, in this process and in others. */
 export class NodeServer {
   readonly #clock = new TickClock();
-  readonly #sessions = new Set<Session>();
+  readonly #sessions = new Set<NodeSession>();
   readonly #phaseChanged = new Condition();
   readonly #stopRepeating: () => void;
-  #reader: StateReader | null = null;
+  #readState: (() => MemberState) | undefined;
   #services: LocalServices | null = null;
   #budget = new MemoryBudget();
   #state: MemberState | null = null;
@@ -51,11 +51,11 @@ export class NodeServer {
   }
 
   accept(socket: Socket): void {
-    const session: Session = new Session(socket, {
+    const session: NodeSession = new NodeSession(socket, {
       clock: this.#clock,
       services: () => this.#services as LocalServices,
       budget: () => this.#budget,
-      whyNoLeader: () => this.#reader?.whyNoLeader(),
+      whyNoLeader: () => this.#state?.whyNoLeader,
       onPhase: () => {
         if (session.phase === 'closed') this.#sessions.delete(session);
         this.#phaseChanged.notifyAll();
@@ -74,20 +74,16 @@ export class NodeServer {
   serve(server: Server): void {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
-    const reader = new StateReader(server, name, this.#clock);
     const tables = [...server.tables, this.#nodeService(server)];
     // Watches and renewals of the former member continue with the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
-    this.#reader = reader;
+    this.#readState = stateReader(server, name, this.#clock);
     this.#budget = server.budget;
     this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
     this.#publish();
     void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
     void this.#publishAfterEach(member, () => this.#clock.sleep(TICK_MS));
-    void server.ready.then(() => {
-      reader.onReady();
-      this.#publish();
-    });
+    void server.ready.then(() => this.#publish());
   }
 
   /** Publishes the state first, so that event listeners already see the change in `status()`. */
@@ -107,7 +103,7 @@ export class NodeServer {
     // reads the sockets between two turns.
     await nextTurn();
     await nextTurn();
-    await Promise.all(Array.from(this.#sessions, (session) => session.untilRead()));
+    await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
     return [...this.#sessions].some((session) => session.canTakeOver);
   }
@@ -131,7 +127,7 @@ export class NodeServer {
   close(): void {
     this.#stopRepeating();
     this.#isStopping = true;
-    for (const session of this.#sessions) session.close();
+    for (const session of this.#sessions) session.frames.close();
   }
 
   async #publishAfterEach(member: Member, event: () => Promise<unknown>): Promise<void> {
@@ -143,25 +139,21 @@ export class NodeServer {
 
   /** Sends only changes, so that an idle member seldom wakes up its applications. */
   #publish(): void {
-    if (this.#reader === null || this.#isStopping) return;
-    const state = this.#reader.read();
+    if (this.#readState === undefined || this.#isStopping) return;
+    const state = this.#readState();
     if (JSON.stringify(state) === JSON.stringify(this.#state)) return;
     this.#state = state;
     this.#sendState(this.#sessions);
   }
 
-  #sendState(sessions: Iterable<Session>): void {
+  #sendState(sessions: Iterable<NodeSession>): void {
     if (this.#state === null || this.#isStopping) return;
     for (const session of sessions) session.sendState(this.#state);
   }
 
-  async #untilAll(isDone: (session: Session) => boolean, timeoutMs: number): Promise<void> {
-    const done = new AbortController();
-    const late = this.#clock.sleep(timeoutMs, done.signal).then(() => done.abort(null));
-    while (!done.signal.aborted && ![...this.#sessions].every(isDone)) {
-      await Promise.race([this.#phaseChanged.wait(), late]);
-    }
-    done.abort(null);
+  #untilAll(isDone: (session: NodeSession) => boolean, timeoutMs: number): Promise<void> {
+    const areAllDone = () => [...this.#sessions].every(isDone);
+    return this.#phaseChanged.waitUntil(areAllDone, this.#clock, timeoutMs);
   }
 
   #nodeService({ member, metrics }: Server): ServiceTable {
@@ -197,6 +189,6 @@ async function transferLeadership(member: Member, target: string): Promise<void>
   const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
   throw new MemberError(
     'MEMBER_BAD_TRANSFEREE',
-    `there is no member ${target}; there are ${names.join(', ')}`,
+    `there is no member ${target}; the members are ${names.join(', ')}`,
   );
 }

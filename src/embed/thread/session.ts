@@ -29,18 +29,18 @@ const MAX_WAITING_CHANGES = 100;
 /** The outcome of the call is unknown, as after the loss of a connection. */
 const EVICTED: CallStatus = {
   code: Status.UNAVAILABLE,
-  message: 'memory for clients is short, and this process holds the most',
+  message: 'the memory budget for clients is exhausted, and this process uses the most',
 };
 
 type NodeCall = LocalCall<CallMemory>;
 
-export interface SessionParts {
+interface SessionParts {
   readonly clock: Clock;
   /** Nodes send no calls before they have received a state. */
   services(): LocalServices;
   /** The memory budget of the current member. */
   budget(): MemoryBudget;
-  whyNoLeader?(): string | undefined;
+  whyNoLeader?(): string | null | undefined;
   /** Called when `phase` has changed. */
   onPhase?(): void;
 }
@@ -52,13 +52,12 @@ export interface SessionParts {
  * Output that is queued for a node that is not reading is not charged, because it is bounded.
  * Streams and reads pause, only the latest state is kept, and such a node starts no calls.
  */
-export class Session {
+export class NodeSession {
   /** `closing` and `drained` are what the node has last reported. */
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
   /** False for a command of `raftkv`. */
   canTakeOver = true;
-  readonly #parts: SessionParts;
-  readonly #frames: FrameSocket<MemberHead, NodeHead>;
+  readonly frames: FrameSocket<MemberHead, NodeHead>;
   readonly #calls = new SeededMap<number, NodeCall>();
   /** Streams whose `send` has returned false. */
   readonly #paused = new Set<NodeCall>();
@@ -66,9 +65,11 @@ export class Session {
   #unsentState: MemberState | null = null;
   #unsentChanges: MembershipChange[] = [];
 
-  constructor(socket: ByteSocket, parts: SessionParts) {
-    this.#parts = parts;
-    this.#frames = new FrameSocket(socket, parts.clock, {
+  constructor(
+    socket: ByteSocket,
+    private readonly parts: SessionParts,
+  ) {
+    this.frames = new FrameSocket(socket, parts.clock, {
       onFrame: (id, head, body) => this.#onFrame(id, head, body),
       schedule: (read) => {
         const { memory } = this.#connection;
@@ -84,17 +85,17 @@ export class Session {
   }
 
   notify(head: MemberHead): void {
-    this.#frames.send(NO_CALL, head);
+    this.frames.send(NO_CALL, head);
   }
 
   sendState(state: MemberState): void {
     this.#unsentState = state;
-    if (!this.#frames.isFull) this.#sendUnsent();
+    if (!this.frames.isFull) this.#sendUnsent();
   }
 
   sendChange(change: MembershipChange): void {
     this.#unsentChanges = [...this.#unsentChanges, change].slice(-MAX_WAITING_CHANGES);
-    if (!this.#frames.isFull) this.#sendUnsent();
+    if (!this.frames.isFull) this.#sendUnsent();
   }
 
   /** Ends all open calls with `status`. */
@@ -102,26 +103,17 @@ export class Session {
     for (const [id] of this.#calls) this.#end(id, status)?.cancel();
   }
 
-  close(): void {
-    this.#frames.close();
-  }
-
-  /** Resolves when the frames that have arrived are handled. */
-  untilRead(): Promise<void> {
-    return this.#frames.untilRead();
-  }
-
   /** The connection as the budget sees it. It is replaced after an eviction or for a new member. */
   get #connection(): ChargedConnection {
-    const budget = this.#parts.budget();
+    const budget = this.parts.budget();
     if (this.#charged?.memory.budget === budget && !this.#charged.memory.isClosed) {
       return this.#charged;
     }
     const evict = (): void =>
-      this.#parts.clock.defer(() => void memory.finish(this.#endCalls(memory, EVICTED)));
+      this.parts.clock.defer(() => void memory.finish(this.#endCalls(memory, EVICTED)));
     const memory = budget.open({ peerAddress: 'local', rejectRequests() {}, evict }, true);
     const hasRoom = (bytes: number): boolean =>
-      !memory.isSlow(this.#frames.queuedBytes) && memory.hasRoom(bytes);
+      !memory.isSlow(this.frames.queuedBytes) && memory.hasRoom(bytes);
     return (this.#charged = { memory, hasRoom, onAuthenticated() {} });
   }
 
@@ -142,7 +134,7 @@ export class Session {
       this.canTakeOver = false;
       return;
     }
-    const services = this.#parts.services();
+    const services = this.parts.services();
     try {
       if (head === null) this.#onMessage(id, body, services);
       else if (head.kind === 'unary') this.#startUnary(id, head, body, services);
@@ -157,7 +149,7 @@ export class Session {
   #add(id: number, { user, timeoutMs, requireLeader }: CallHead, bytes: number): NodeCall {
     const caller = user === undefined ? TRUSTED : { user, revision: null };
     const budget = new CallMemory(this.#connection);
-    const call = new LocalCall(this.#parts.clock, budget, caller, timeoutMs, requireLeader);
+    const call = new LocalCall(this.parts.clock, budget, caller, timeoutMs, requireLeader);
     this.#calls.set(id, call);
     budget.charge(bytes);
     return call;
@@ -169,7 +161,7 @@ export class Session {
     if (!memory.mayExecute || memory.isClosed) return void this.#end(id, TOO_MANY_REQUESTS);
     services.unary(head.path, request, call, (failure, response) => {
       if (failure) this.#end(id, this.#explained(failure));
-      else if (this.#remove(id)) this.#frames.send(id, null, response);
+      else if (this.#remove(id)) this.frames.send(id, null, response);
     });
   }
 
@@ -181,15 +173,15 @@ export class Session {
     const stream: ServerStream = {
       send: (message) => {
         if (!this.#calls.get(id)) return true;
-        this.#frames.send(id, null, message);
-        if (this.#frames.isFull) this.#paused.add(call);
-        return !this.#frames.isFull;
+        this.frames.send(id, null, message);
+        if (this.frames.isFull) this.#paused.add(call);
+        return !this.frames.isFull;
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
         // A wait for the budget must end even if the node stops reading, because other clients may
         // be queued behind it.
-        const needsNode = memory.isSlow(this.#frames.queuedBytes);
+        const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);
         stopWaiting?.();
@@ -209,7 +201,7 @@ export class Session {
   }
 
   #explained({ code, message }: CallStatus): CallStatus {
-    const why = message === EtcdError.noLeader && this.#parts.whyNoLeader?.();
+    const why = message === EtcdError.noLeader && this.parts.whyNoLeader?.();
     return { code, message: why ? `${message}: ${why}` : message };
   }
 
@@ -219,7 +211,7 @@ export class Session {
     if (call === undefined) return undefined;
     // Copy the fields, because the status can be an Error, whose message JSON would omit.
     const plain = status && { code: status.code, message: status.message };
-    this.#frames.send(id, { kind: 'end', status: plain });
+    this.frames.send(id, { kind: 'end', status: plain });
     return call;
   }
 
@@ -234,10 +226,10 @@ export class Session {
 
   #onDrain(): void {
     this.#sendUnsent();
-    this.#parts.budget().wake();
+    this.parts.budget().wake();
     // A stream that pauses again moves to the end of the set, so every stream gets a turn.
     for (const call of this.#paused) {
-      if (this.#frames.isFull) return;
+      if (this.frames.isFull) return;
       this.#paused.delete(call);
       call.onDrain?.();
     }
@@ -249,8 +241,8 @@ export class Session {
     for (const change of this.#unsentChanges.splice(0)) this.notify({ kind: 'membership', change });
   }
 
-  #enter(phase: Session['phase']): void {
+  #enter(phase: NodeSession['phase']): void {
     this.phase = phase;
-    this.#parts.onPhase?.();
+    this.parts.onPhase?.();
   }
 }

@@ -23,9 +23,9 @@ export class LogSender {
     this.logger.warn({ lines }, 'dropped log lines while the application was blocked');
   }
 
-  #loggerWith(bindings: Record<string, unknown>): Logger {
+  #loggerWith(bindings: object): Logger {
     const at = (level: LogLevel) => (fields: object, message: string) =>
-      this.#write(level, bindings, fields, message);
+      this.#write(level, { ...bindings, ...fields }, message);
     return {
       debug: at('debug'),
       info: at('info'),
@@ -36,12 +36,12 @@ export class LogSender {
     };
   }
 
-  #write(level: LogLevel, bindings: LogLine['bindings'], all: object, message: string): void {
+  #write(level: LogLevel, all: object, message: string): void {
     if (this.#waiting >= MAX_WAITING_LINES) {
       this.#dropped++;
       return;
     }
-    const line: LogLine = { level, bindings, fields: {}, errors: {}, message };
+    const line: LogLine = { level, fields: {}, errors: {}, message };
     for (const [key, value] of Object.entries(all)) {
       if (value instanceof Error) line.errors[key] = packError(value);
       else line.fields[key] = value;

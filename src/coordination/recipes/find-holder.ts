@@ -1,0 +1,23 @@
+import type { Operation } from '../context.js';
+import type { Holder } from '../types.js';
+import { readIfPermitted, toHolder } from './holder.js';
+import { anyLockKeys, lockHolder } from './lock.js';
+import { claimHolder } from './once.js';
+import { ITEM_KEYS, RUN_KEYS } from './own-keys.js';
+
+/** Finds the holder of `name`, whichever recipe uses that name. */
+export async function findHolder(operation: Operation, name: string): Promise<Holder | undefined> {
+  const holder =
+    (await lockHolder(operation, anyLockKeys(name))) ?? (await claimHolder(operation, name));
+  if (holder !== undefined) return holder;
+  // Try each slash as the separator, because both names and items can contain slashes.
+  for (const { index } of name.matchAll(/\//g)) {
+    for (const folder of [ITEM_KEYS, RUN_KEYS]) {
+      const key = name.slice(0, index) + folder + name.slice(index + 1);
+      const kv = await readIfPermitted(operation, key);
+      // The values of these keys are labels.
+      if (kv !== undefined && kv.lease !== 0n) return toHolder(kv, kv);
+    }
+  }
+  return undefined;
+}

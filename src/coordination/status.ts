@@ -1,0 +1,46 @@
+import { formatPaddedId } from '../lib/ids.js';
+import type { Operation } from './context.js';
+
+/** The cluster as one member sees it. IDs have 16 hexadecimal digits. */
+export interface ClusterStatus {
+  /** The ID of the cluster. */
+  readonly clusterId: string;
+  /** The ID of the leader, or null if the member knows no leader. */
+  readonly leader: string | null;
+  /** The Raft term. */
+  readonly term: number;
+  /** The latest revision that the member has applied. */
+  readonly revision: number;
+  /** All members, including members that are not running. */
+  readonly members: readonly MemberInfo[];
+}
+
+/** A member in {@link ClusterStatus}. */
+export interface MemberInfo {
+  /** 16 hexadecimal digits. */
+  readonly id: string;
+  /** Empty until the first start of the member. */
+  readonly name: string;
+  /** The URLs at which it serves clients. */
+  readonly clientUrls: readonly string[];
+  /** A learner receives all data, but does not vote. */
+  readonly isLearner: boolean;
+}
+
+export async function readStatus(operation: Operation): Promise<ClusterStatus> {
+  const { client } = operation.context;
+  const { members } = await client.memberList(operation.request);
+  const { header, leader, raftTerm } = await client.status(operation.request);
+  return {
+    clusterId: formatPaddedId(header.clusterId),
+    leader: leader === 0n ? null : formatPaddedId(leader),
+    term: raftTerm,
+    revision: header.revision,
+    members: members.map(({ ID, name, clientURLs, isLearner }) => ({
+      id: formatPaddedId(ID),
+      name,
+      clientUrls: clientURLs,
+      isLearner,
+    })),
+  };
+}
