@@ -7,7 +7,7 @@ export class WaitingError extends Error {}
 
 /** Whether a call failed in the way that calls to a replica that is waiting to join do. */
 export function lacksGrpc(thrown: unknown): boolean {
-  return asError(thrown).message.includes('no gRPC is spoken there');
+  return asError(thrown).message.includes('this port does not serve gRPC');
 }
 
 /**

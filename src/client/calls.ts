@@ -3,15 +3,21 @@ import type { Clock } from '../lib/clock.js';
 import { asError, withCaller } from '../lib/errors.js';
 import { is, type Rules } from '../lib/options.js';
 import type { Random } from '../lib/random.js';
-import type { ResponseHeader } from '../rpc/generated/etcdserverpb.js';
+import { AuthService, type ResponseHeader } from '../rpc/generated/etcdserverpb.js';
 import type { Input } from '../rpc/message.js';
 import type { Method } from '../rpc/service.js';
 import { Status } from '../rpc/status.js';
-import type { Authenticator } from './authenticator.js';
 import { type Channel, type ChannelCall, ChannelError, type ChannelStream } from './channel.js';
 import type { Endpoints } from './endpoints.js';
-import { aborted, checkOptions, ClientError, toClientError, unlessAborted } from './errors.js';
-import type { Answer, CallOptions } from './types.js';
+import {
+  aborted,
+  checkOptions,
+  ClientError,
+  hasReason,
+  toClientError,
+  unlessAborted,
+} from './errors.js';
+import type { Answer, CallOptions, Login, Token } from './types.js';
 
 /** The backoff between attempts while no member has a leader. An election takes about a second. */
 const BACKOFF = { firstMs: 25, maxMs: 200 };
@@ -27,6 +33,8 @@ const RETRIES_PER_SUCCESS = 0.1;
  */
 const FIRST_ATTEMPT_PART = 1 / 3;
 const MIN_ATTEMPT_MS = 200;
+/** The timeout for one authentication. */
+const AUTHENTICATE_MS = 5_000;
 
 export const CALL: Rules<CallOptions> = {
   signal: is.signal,
@@ -199,6 +207,47 @@ export class Calls {
     const partMs =
       (leftMs === Infinity ? this.commandTimeoutMs : leftMs) * FIRST_ATTEMPT_PART * 2 ** attempt;
     return Math.min(leftMs, Math.max(partMs, MIN_ATTEMPT_MS));
+  }
+}
+
+/** Keeps one token for all calls of a client, because every member accepts the same token. */
+export class Authenticator {
+  /** Resolves to undefined if authentication is disabled. If null, the next call authenticates. */
+  #token: Promise<string | undefined> | null;
+
+  constructor(private readonly login: Login | Token) {
+    this.#token = 'token' in login ? Promise.resolve(login.token) : null;
+  }
+
+  /** Concurrent callers share one authentication. Rejects with ClientError. */
+  token(channel: Channel): Promise<string | undefined> {
+    return (this.#token ??= this.#authenticate(channel));
+  }
+
+  /**
+   * Whether a call that failed with this error can succeed with a new token.
+   *
+   * @param used the result of `token` for the call
+   */
+  canRenew(error: ClientError, used: Promise<string | undefined>): boolean {
+    const isTokenError = hasReason(error, 'INVALID_AUTH_TOKEN', 'AUTH_OLD_REVISION', 'USER_EMPTY');
+    if ('token' in this.login || !isTokenError) return false;
+    if (used === this.#token) this.#token = null;
+    return true;
+  }
+
+  async #authenticate(channel: Channel): Promise<string | undefined> {
+    const { username: name, password } = this.login as Login;
+    const { path, request, response } = AuthService.Authenticate;
+    try {
+      const call = { path, timeoutMs: AUTHENTICATE_MS, requireLeader: true };
+      return response.decode(await channel.unary(call, request.encode({ name, password }))).token;
+    } catch (thrown) {
+      const failure = toClientError(thrown, channel.endpoint);
+      if (failure.reason === 'AUTH_NOT_ENABLED') return undefined;
+      this.#token = null;
+      throw failure;
+    }
   }
 }
 

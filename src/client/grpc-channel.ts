@@ -1,6 +1,6 @@
 import * as grpc from '@grpc/grpc-js';
 import { isResolving } from '../lib/names.js';
-import { onAbort, onAnyAbort } from '../lib/on-abort.js';
+import { onAnyAbort } from '../lib/on-abort.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
 import type { TlsSource } from '../tls/certificate-files.js';
@@ -12,7 +12,7 @@ import {
   type ChannelStream,
   type ChannelStreamListener,
 } from './channel.js';
-import { aborted, CLIENT_PORT_HINT, ClientError, unreachable } from './errors.js';
+import { aborted, CLIENT_PORT_HINT, ClientError, unlessAborted, unreachable } from './errors.js';
 import { toGrpcTarget } from './grpc-resolver.js';
 import { createTlsSource, type TlsOptions } from './tls-options.js';
 
@@ -101,13 +101,10 @@ export class GrpcChannel implements Channel {
         throw unreachable(this.endpoint, reason);
       }
       const wakeAt = Math.min(deadline, Date.now() + LOOKUP_POLL_MS);
-      await new Promise<void>((resolve) => {
-        const removeListener = signal && onAbort(signal, resolve);
-        channel.watchConnectivityState(state, wakeAt, () => {
-          removeListener?.();
-          resolve();
-        });
-      });
+      const changed = new Promise((resolve) =>
+        channel.watchConnectivityState(state, wakeAt, resolve),
+      );
+      await unlessAborted(changed, signal);
     }
   }
 

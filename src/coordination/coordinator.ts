@@ -32,9 +32,9 @@ import {
   type LeadOptions,
 } from './recipes/election.js';
 import { findHolder } from './recipes/find-holder.js';
-import { Job, type JobOptions } from './recipes/job.js';
-import type { Schedule } from './recipes/job-policy.js';
-import type { JobRun } from './recipes/job-run.js';
+import { Job } from './recipes/job.js';
+import type { JobOptions, Schedule } from './recipes/job-policy.js';
+import type { JobRun } from './recipes/job-runner.js';
 import {
   exclusiveLock,
   type Lock,

@@ -18,9 +18,9 @@ export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.j
 export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';
 export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
-export type { Job, JobOptions, JobStatus, TickStatus } from './recipes/job.js';
-export type { Schedule } from './recipes/job-policy.js';
-export type { JobRun } from './recipes/job-run.js';
+export type { Job, JobStatus, TickStatus } from './recipes/job.js';
+export type { JobOptions, Schedule } from './recipes/job-policy.js';
+export type { JobRun } from './recipes/job-runner.js';
 export type {
   Lock,
   LockOptions,

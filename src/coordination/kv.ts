@@ -1,6 +1,6 @@
 import { ClientError } from '../client/errors.js';
 import { rangeResult, opGet, opPut } from '../client/messages.js';
-import { pagesOf, toBuffer } from '../client/ranges.js';
+import { pagesOf } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { is, type Rules } from '../lib/options.js';
 import { CALL, checkArgument, checkCall, KEY_OR_PREFIX } from './arguments.js';
@@ -175,18 +175,14 @@ export class KeyStore<T, Input> {
     let { kv: old } = await operation.get(key);
     for (;;) {
       const value = encodeValue(key, await change(old && decodeValue(old, codec)), codec);
-      const { succeeded, header, responses } = await operation.txn({
+      const { succeeded, responses } = await operation.txn({
         compare: [isModifiedAt(key, old?.modRevision)],
-        success: [opPut(key, value, { ignoreLease: old !== undefined })],
+        success: [opPut(key, value, { ignoreLease: old !== undefined }), opGet(key)],
         failure: [opGet(key)],
       });
-      if (succeeded) {
-        const { revision: modRevision } = header;
-        const { createRevision = modRevision, version = 0, lease = 0n } = old ?? {};
-        const written = { key: toBuffer(key), value: toBuffer(value), lease };
-        return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
-      }
-      [old] = rangeResult(responses[0]);
+      const [current] = rangeResult(responses.at(-1));
+      if (succeeded) return toEntry(current as KeyValue, codec);
+      old = current;
     }
   }
 

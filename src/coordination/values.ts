@@ -1,5 +1,5 @@
 import { compare } from '../client/messages.js';
-import { prefixRange } from '../client/ranges.js';
+import { prefixRange, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue, Txn } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
@@ -61,7 +61,7 @@ export function toRange(keys: Key | Prefix): KeySelector {
 }
 
 export function keyText(key: Key): string {
-  return typeof key === 'string' ? key : Buffer.from(key).toString();
+  return typeof key === 'string' ? key : toBuffer(key).toString();
 }
 
 /** Returns a comparison that holds if `key` has this create revision. 0 means that it is absent. */

@@ -247,16 +247,14 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    *   member has newer data or is running a repair; the errors of {@link ready}; ClientError
    */
   async repair(options: RepairOptions): Promise<boolean> {
-    checkOptions('repair', options, { confirm: is.anything });
-    if (typeof options.confirm !== 'function') {
-      throw new ConfigError('repair: confirm must be a function that returns whether to repair');
-    }
+    const { confirm } = options;
+    checkOptions('repair', { ...options, confirm }, { confirm: is.defined(is.function) });
     const client = this.client();
     try {
       const plan = await planRepair(client, {});
       const { refusal, revision, missing, survivors } = plan;
       if (refusal !== '') throw new NodeError('NODE_CANNOT_REPAIR', refusal);
-      if (!(await options.confirm({ revision, missing, survivors }))) return false;
+      if (!(await confirm({ revision, missing, survivors }))) return false;
       await executeRepair(client, {}, plan);
     } finally {
       client.close();

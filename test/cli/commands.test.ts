@@ -386,7 +386,7 @@ test('endpoints that do not answer', async () => {
     'repair --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers .*has data.*--embedded/],
     'watch k --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers/],
     'lock k --endpoints 127.0.0.1:1': [1, /^Error: no endpoint answers/],
-    'get k --endpoints 127.0.0.1:99999': [2, /ports end at 65535/],
+    'get k --endpoints 127.0.0.1:99999': [2, /the port must be at most 65535/],
   });
   assert.equal(
     await printed(`get k --endpoints 127.0.0.1:1,${node.clientUrls[0]}`),

@@ -119,7 +119,7 @@ test('a tick that crashes its process is given up, reported once, and can be ret
     crashes.map((line) => [line['tick'], line['attempt']]),
     [1, 2, 3, 4].map((attempt) => [minute(1), attempt]),
   );
-  const error = 'its process has ended or has lost its lease';
+  const error = 'its process ended or lost its lease';
   const failed = [{ tick: minute(1), attempts: 5, isRunning: false, error }];
   assert.deepEqual(await latest.status(), { pending: [], failed });
 

@@ -52,9 +52,8 @@ test('without a majority, errors say which members answer', async () => {
   const [, other, ...missing] = Object.values(initialCluster);
   const node = await start({ initialCluster });
   await start({ name: 'n2', initialCluster });
-  const any = missing.join('|');
-  const far = `(?:${any}) and (?:${any}) and (?:${any})`;
-  const words = `none known for \\d+\\.\\d s, in term \\d+; ${other} answers; ${far} do not answer`;
+  const peer = `(?:${other} answers|(?:${missing.join('|')}) does not answer)`;
+  const words = `none known for \\d+\\.\\d s, in term \\d+(?:; ${peer}){4}`;
   const coordinator = node.coordinator({ defaultTimeoutMs: 50 });
   const failing: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [

@@ -152,7 +152,7 @@ test('each process is a connection of the memory budget, and only the largest is
   greedy.frames.send(1, call('stream'));
   for (let count = 0; count < 2; count++) greedy.frames.send(1, null);
   await until('a stream ends', () => greedy.received.length > 0);
-  assert.match(JSON.stringify(greedy.received[0]?.head), /memory for clients is short/);
+  assert.match(JSON.stringify(greedy.received[0]?.head), /memory budget for clients is exhausted/);
   assert.deepEqual([cancelled, modest.received], [1, []]);
   greedy.frames.send(2, call('unary'), Buffer.from('again'));
   await until('the evicted process is served again', () => greedy.received[1]?.head === null);

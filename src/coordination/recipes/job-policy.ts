@@ -1,6 +1,7 @@
 import { isDate } from 'node:util/types';
 import { asError } from '../../lib/errors.js';
 import { groupBy } from '../../lib/group-by.js';
+import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
 import { badArgument, CoordinationError } from '../errors.js';
 import {
@@ -10,11 +11,18 @@ import {
   predatesRestore,
   type Reading,
   type Stored,
-  type TickRecord,
 } from './job-state.js';
 
 /* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
 
+const DEFAULT_MAX_ATTEMPTS = 5;
+const DEFAULT_BACKOFF_MS = 10_000;
+const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
+const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
+/** A shorter window would skip ticks while the cluster elects a leader. */
+const MIN_CATCH_UP_WINDOW_MS = 10_000;
+/** Limited because each replica reads the keys of all running ticks after each change. */
+const MAX_CONCURRENCY = 100;
 /**
  * The cursor and the clock readings are written at least this often, so that a changed schedule
  * starts from a recent time.
@@ -31,13 +39,78 @@ const RESTORED = 'the cluster was restored or repaired, so the tick may have run
  */
 export type Schedule = (after: Date) => Date | null;
 
-export interface Policy {
-  readonly schedule: Schedule;
-  readonly overlap: 'queue' | 'latest';
-  readonly concurrency: number;
-  readonly maxAttempts: number;
-  readonly catchUpWindowMs: number;
+/** The options of {@link Coordinator.job}. All replicas should use the same options. */
+export interface JobOptions {
+  /**
+   * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
+   * runs all of them, the oldest first. `latest` runs only the newest. Default: `queue`.
+   */
+  readonly overlap?: 'queue' | 'latest' | undefined;
+  /** How many ticks can run at once on all replicas together, at most 100. Default: 1. */
+  readonly concurrency?: number | undefined;
+  /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * The backoff after the first failed attempt, in milliseconds. It doubles with each further
+   * failure, up to 10 minutes. A value above 10 minutes is used unchanged. Default: 10,000.
+   */
+  readonly backoffMs?: number | undefined;
+  /**
+   * How long one attempt can run, in milliseconds. Then its signal fires with
+   * `COORDINATION_TIMEOUT`. Default: one hour.
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * A tick that could not begin within this time is skipped, in milliseconds. At least 10,000.
+   * Default: 48 hours.
+   */
+  readonly catchUpWindowMs?: number | undefined;
+  /**
+   * How long other replicas wait after the replica that runs a tick has died, in milliseconds.
+   * Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Receives the same errors as the coordinator's logger:
+   * - each failed attempt on this replica;
+   * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
+   * - errors from the schedule and requests that the cluster refused, with `tick` undefined.
+   */
+  readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
+
+const atLeast = (least: number) =>
+  rule(`a number, at least ${least}`, (value) => typeof value === 'number' && value >= least);
+
+export const JOB: Rules<JobOptions> = {
+  overlap: is.oneOf('queue', 'latest'),
+  concurrency: rule(
+    `a whole number from 1 to ${MAX_CONCURRENCY}`,
+    (value) => is.integerFrom(1).accepts(value) && Number(value) <= MAX_CONCURRENCY,
+  ),
+  maxAttempts: is.integerFrom(1),
+  backoffMs: is.positive,
+  timeoutMs: atLeast(1),
+  catchUpWindowMs: atLeast(MIN_CATCH_UP_WINDOW_MS),
+  ttlMs: is.positive,
+  onError: is.function,
+};
+
+/** Fills in the defaults. */
+export function toPolicy(schedule: Schedule, options: JobOptions) {
+  return {
+    ...options,
+    schedule,
+    overlap: options.overlap ?? 'queue',
+    concurrency: options.concurrency ?? 1,
+    maxAttempts: options.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
+    backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
+    timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
+    catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
+  };
+}
+
+export type Policy = Readonly<ReturnType<typeof toPolicy>>;
 
 type Position = Omit<Cursor, 'clusterId'>;
 
@@ -176,20 +249,22 @@ export function nextStep(
   policy: Policy,
   { cursor, ticks, runs }: JobState,
   time: number,
-  isBackingOff: (record: Stored<TickRecord>) => boolean,
+  isBackingOff: (recordRevision: number) => boolean,
 ): Step | null {
   if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
   const { schedule, concurrency } = policy;
   const hasRoom = runs.size < concurrency;
   // A tick keeps its concurrency slot between attempts, so that no later tick overtakes it.
-  for (const [tick, record] of [...ticks].slice(0, concurrency)) {
+  for (const [tick, { attempts, error = NO_RESULT, modRevision }] of [...ticks].slice(
+    0,
+    concurrency,
+  )) {
     if (runs.has(tick)) continue;
-    const { attempts, error = NO_RESULT } = record;
     if (attempts >= policy.maxAttempts) {
       const what = `tick ${formatTime(tick)} after attempt ${attempts}`;
       return { kind: 'giveUp', tick, ticks: [tick], what, error, cursor };
     }
-    if (hasRoom && !isBackingOff(record)) return { kind: 'begin', tick, cursor };
+    if (hasRoom && !isBackingOff(modRevision)) return { kind: 'begin', tick, cursor };
   }
 
   const first = nextTick(schedule, cursor);

@@ -1,11 +1,14 @@
-import { rangeResult, opDelete, opGet, opPut } from '../../client/messages.js';
+import { compare, opDelete, opGet, opPut, opTxn, rangeResult } from '../../client/messages.js';
+import type { Txn } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
+import { asError } from '../../lib/errors.js';
+import { shortText } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { dateOf } from '../../lib/this-process.js';
-import { type Context, type Operation, runUntil } from '../context.js';
-import { CoordinationError, hasCode } from '../errors.js';
+import { type Context, type Operation, runUntil, setTimer } from '../context.js';
+import { CoordinationError, hasCode, leaseLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
-import { ifCreatedAt, isModifiedAt, type Operations, prefixRange } from '../values.js';
+import { ifCreatedAt, isCreatedAt, isModifiedAt, type Operations, prefixRange } from '../values.js';
 import { createLabel } from './holder.js';
 import {
   agreedTime,
@@ -20,7 +23,6 @@ import {
   restoreStep,
   type Step,
 } from './job-policy.js';
-import { Attempt, type JobRun } from './job-run.js';
 import {
   deleteAll,
   jobKeys,
@@ -33,7 +35,15 @@ import {
   tickKey,
 } from './job-state.js';
 import { untilEvent } from './watch.js';
-import { callBack, Participant } from './work.js';
+import {
+  callBack,
+  type Claim,
+  createClaim,
+  isAbort,
+  Participant,
+  supervise,
+  WorkControl,
+} from './work.js';
 
 /** A host that finds itself alone waits this long for others, before it trusts its own clock. */
 const ALONE_MS = 3_000;
@@ -45,12 +55,18 @@ const MAX_SLEEP_MS = 60_000;
 /** A tick that has not begun after this time causes a warning. */
 const LATE_MS = 10_000;
 const LATE_WARNING_INTERVAL_MS = 60_000;
+/**
+ * The number of handovers of a tick that do not count as attempts. Without a limit, work that
+ * crashes its process would be retried forever if the process calls `close()` when it crashes.
+ */
+const MAX_FREE_HANDOVERS = 10;
 
-interface JobSettings extends Policy {
-  readonly backoffMs: number;
-  readonly timeoutMs: number;
-  readonly ttlMs?: number | undefined;
-  readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
+/** One attempt to do the work of a tick. Work that stops early must throw. */
+export interface JobRun extends Claim {
+  /** The scheduled time. It can be far in the past. */
+  readonly tick: Date;
+  /** 1 for the first attempt. The first 10 attempts that `close()` interrupts do not count. */
+  readonly attempt: number;
 }
 
 /** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
@@ -79,9 +95,9 @@ export class JobRunner extends Participant {
     context: Context,
     name: string,
     readonly work: (run: JobRun) => unknown,
-    readonly settings: JobSettings,
+    readonly policy: Policy,
   ) {
-    super(context, name, settings.ttlMs);
+    super(context, name, policy.ttlMs);
     this.keys = jobKeys(name);
     this.#newSince = context.clock.now();
   }
@@ -93,7 +109,7 @@ export class JobRunner extends Participant {
   }
 
   #notify(error: Error, tick: Date | undefined): void {
-    callBack(this.context, { job: this.name }, () => this.settings.onError?.(error, tick));
+    callBack(this.context, { job: this.name }, () => this.policy.onError?.(error, tick));
   }
 
   /** Runs ticks until the lease is lost, or until the job is closed and its attempts have ended. */
@@ -132,7 +148,7 @@ export class JobRunner extends Participant {
   }
 
   async #round(operation: Operation, lease: Lease): Promise<void> {
-    const { keys, settings } = this;
+    const { keys, policy } = this;
     const { client, clock, process } = this.context;
     const woken = (this.#woken = new AbortController());
     const state = await readState(operation, keys);
@@ -140,7 +156,7 @@ export class JobRunner extends Participant {
     if (await this.#reconcileAttempts(operation, lease, state)) return;
 
     const now = process.unixMs();
-    const publishInMs = clockDueAt(settings.schedule, state, lease.id, now) - now;
+    const publishInMs = clockDueAt(policy.schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
       // A new job starts at the time of its first readings. They report when `job()` was called,
       // because a tick can pass before the cluster answers.
@@ -199,7 +215,7 @@ export class JobRunner extends Participant {
    * Updates the backoffs. A tick's backoff begins when this replica sees that it is not running.
    */
   #updateBackoffs({ ticks, runs }: JobState, lease: Lease): void {
-    const firstMs = this.settings.backoffMs;
+    const firstMs = this.policy.backoffMs;
     const backoff = { firstMs, maxMs: Math.max(firstMs, MAX_BACKOFF_MS) };
     const before = this.#backoffEnds;
     this.#backoffEnds = new Map();
@@ -225,27 +241,27 @@ export class JobRunner extends Participant {
   }
 
   #chooseStep(state: JobState, time: number, now: number): Step | null {
-    const { settings } = this;
+    const { policy } = this;
     const { cursor } = state;
     if (cursor !== undefined && this.#isRestored(state, Math.max(now, time))) {
       const restoredAt = Math.min(time, this.#restoreSeenAt ?? time);
-      return restoreStep(settings, state, cursor, Math.max(restoredAt, this.#reached(cursor)));
+      return restoreStep(policy, state, cursor, Math.max(restoredAt, this.#reached(cursor)));
     }
     this.#lastCursor = cursor;
     this.#warnIfLate(state, time, now);
-    const step = nextStep(settings, state, time, ({ modRevision }) => {
-      return this.context.clock.now() < (this.#backoffEnds.get(modRevision) ?? -Infinity);
-    });
+    const isBackingOff = (revision: number) =>
+      this.context.clock.now() < (this.#backoffEnds.get(revision) ?? -Infinity);
+    const step = nextStep(policy, state, time, isBackingOff);
     if (step?.kind !== 'begin') return step;
     // Work from an earlier lease may still be stopping, or its result may still be in flight.
     const attempts = [...this.#attempts];
-    const isBusy = attempts.length >= settings.concurrency;
+    const isBusy = attempts.length >= policy.concurrency;
     return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
   }
 
   #warnIfLate({ cursor, ticks }: JobState, time: number, now: number): void {
     const { clock, logger } = this.context;
-    const { schedule, overlap } = this.settings;
+    const { schedule, overlap } = this.policy;
     if (cursor === undefined || clock.now() < this.#quietUntil) return;
     const tick = nextTick(schedule, cursor);
     const isLate = now - tick >= LATE_MS && (overlap === 'queue' || ticks.size === 0);
@@ -339,20 +355,130 @@ export class JobRunner extends Participant {
   async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
     const { context, keys } = this;
     const { tick } = step;
-    const compare = [isModifiedAt(keys.cursor, state.cursor?.modRevision)];
+    const unchanged = [isModifiedAt(keys.cursor, state.cursor?.modRevision)];
     if (tick !== undefined) {
-      compare.push(isModifiedAt(tickKey(keys.ticks, tick), state.ticks.get(tick)?.modRevision));
+      unchanged.push(isModifiedAt(tickKey(keys.ticks, tick), state.ticks.get(tick)?.modRevision));
     }
     const { time, lastTick } = step.cursor;
     const value = JSON.stringify({ time, lastTick, clusterId: state.clusterId });
     const { succeeded, responses } = await runUntil(context, [lease.signal], (operation) =>
       operation.repeatableTxn({
-        compare,
+        compare: unchanged,
         success: [opPut(keys.cursor, value), ...writes, opGet(witnessKey)],
         failure: [opGet(witnessKey)],
       }),
     );
     return { succeeded, witness: rangeResult(responses.at(-1))[0] };
+  }
+}
+
+/** An attempt on this replica. It has already been counted, and its run key exists. */
+class Attempt {
+  /** Resolves when the work has ended or was abandoned. */
+  readonly ended: Promise<Error | null>;
+  /** Resolves when the cluster has stored the result, or has refused to record a failure. */
+  readonly recorded: Promise<void>;
+  readonly #runKey: string;
+  readonly #tickKey: string;
+  readonly #control = new WorkControl();
+  /** The write that removes this attempt from the attempt count. Set when the job is closed. */
+  #handover: Promise<void> | undefined;
+
+  constructor(
+    private readonly job: JobRunner,
+    private readonly lease: Lease,
+    readonly tick: number,
+    private readonly attempt: number,
+    private readonly handovers: number,
+    readonly token: number,
+  ) {
+    this.#runKey = tickKey(job.keys.runs, tick);
+    this.#tickKey = tickKey(job.keys.ticks, tick);
+    this.ended = this.#work();
+    this.recorded = this.ended.then((error) => this.#record(error));
+  }
+
+  onKeyDeleted(): void {
+    this.#control.lose(leaseLost(`key ${this.#runKey} was deleted`));
+  }
+
+  /** Runs the work. Returns its error, or null if it has returned. */
+  async #work(): Promise<Error | null> {
+    const { job, lease, attempt, handovers, token } = this;
+    const { context, name, work, closed } = job;
+    const { timeoutMs } = job.policy;
+    const control = this.#control;
+    const tick = dateOf(this.tick);
+    const cleanUps = [
+      // Names the tick in the log if its work outlasts closeGraceMs.
+      context.closing.waitFor(tickKey(`${name}/`, this.tick), lease.signal),
+      onAbort(lease.signal, () => control.lose(lease.signal.reason)),
+      onAbort(closed, () => {
+        control.abort(closed.reason);
+        // Record the handover at once, because the process may be killed before the work stops.
+        if (control.lost.aborted || handovers >= MAX_FREE_HANDOVERS) return;
+        this.#handover = this.#writeOnce(this.#update(attempt - 1, handovers + 1));
+      }),
+      setTimer(context, timeoutMs, () =>
+        control.lose(timedOut(`the attempt did not end within timeoutMs (${timeoutMs} ms)`)),
+      ),
+    ];
+    try {
+      const run = createClaim(lease, control, { key: this.#runKey, token, tick, attempt });
+      run.signal.throwIfAborted();
+      await supervise(context, { job: name, tick }, control, () => work(run));
+      return null;
+    } catch (thrown) {
+      const error = asError(isAbort(thrown, control.stop) ? control.stop.reason : thrown);
+      if (error !== closed.reason) job.onFailure(error, tick, attempt);
+      return error;
+    } finally {
+      for (const cleanUp of cleanUps) cleanUp();
+    }
+  }
+
+  async #record(error: Error | null): Promise<void> {
+    const { job, token } = this;
+    const release = opTxn(ifCreatedAt(this.#runKey, token, opDelete(this.#runKey)));
+    await this.#handover;
+    if (error === null) {
+      // Record success even if the claim was lost. Otherwise work that blocks the event loop would
+      // run on every replica.
+      const failedKey = tickKey(job.keys.failed, this.tick);
+      const success = [opDelete(this.#tickKey), opDelete(failedKey), release];
+      // Retry while keeping the run key, because giving up would make the tick run again.
+      return job.repeatUntilDone(job.context.signal, () => this.#write({ success }));
+    }
+    const update = this.#update(this.attempt, this.handovers, shortText(error.message));
+    return this.#writeOnce({ success: this.#handover ? [release] : [opTxn(update), release] });
+  }
+
+  /**
+   * Returns a transaction that updates the tick's record. It does not recreate the record if the
+   * tick is done or an operator has deleted its key.
+   */
+  #update(attempts: number, handovers: number, error?: string): Txn {
+    const isHandedOver = handovers > this.handovers;
+    const record = { attempts, handovers, isHandedOver, writer: this.lease.id, error };
+    return {
+      compare: [
+        isCreatedAt(this.#runKey, this.token),
+        compare(this.#tickKey, 'createRevision', '>', 0),
+      ],
+      success: [putRecord(this.job.keys.ticks, this.tick, record)],
+    };
+  }
+
+  /** Sends a write. If the cluster is unavailable, it retries until the coordinator is closed. */
+  async #write(txn: Txn): Promise<void> {
+    await runUntil(this.job.context, [], (operation) => operation.repeatableTxn(txn));
+  }
+
+  /** Like `#write`, but a refused write is reported and not retried. Never rejects. */
+  #writeOnce(txn: Txn): Promise<void> {
+    return this.#write(txn).catch((thrown) => {
+      if (!this.job.context.signal.aborted) this.job.onFailure(asError(thrown));
+    });
   }
 }
 

@@ -52,7 +52,7 @@ export interface Cursor extends Stamp {
 }
 
 /** A tick that has begun, or was given up. */
-export interface TickRecord {
+interface TickRecord {
   readonly attempts: number;
   /** The number of attempts that `close()` handed over. They are not counted in `attempts`. */
   readonly handovers?: number | undefined;

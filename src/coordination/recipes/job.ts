@@ -1,88 +1,29 @@
 import { isDate } from 'node:util/types';
 import { opDelete } from '../../client/messages.js';
-import { is, rule, type Rules } from '../../lib/options.js';
+import { rule } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
 import { checkArgument, checkCall } from '../arguments.js';
 import { type Context, run } from '../context.js';
 import { badArgument } from '../errors.js';
 import type { Call } from '../types.js';
 import { ifCreatedAt } from '../values.js';
-import { dueTicks, type Schedule, tickAfter } from './job-policy.js';
-import type { JobRun } from './job-run.js';
-import { JobRunner } from './job-runner.js';
+import {
+  dueTicks,
+  JOB,
+  type JobOptions,
+  type Schedule,
+  tickAfter,
+  toPolicy,
+} from './job-policy.js';
+import { type JobRun, JobRunner } from './job-runner.js';
 import { formatTime, putRecord, readFailed, readState, tickKey } from './job-state.js';
 
 /*
  * The public interface of a job. job-state.ts defines its keys, job-policy.ts decides what happens
- * next, job-runner.ts carries that out, and job-run.ts runs one attempt.
+ * next, and job-runner.ts carries that out.
  */
 
-const DEFAULT_MAX_ATTEMPTS = 5;
-const DEFAULT_BACKOFF_MS = 10_000;
-const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
-const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
-/** A shorter window would skip ticks while the cluster elects a leader. */
-const MIN_CATCH_UP_WINDOW_MS = 10_000;
-/** Limited because each replica reads the keys of all running ticks after each change. */
-const MAX_CONCURRENCY = 100;
 const MAX_LISTED_TICKS = 1_000;
-
-/** The options of {@link Coordinator.job}. All replicas should use the same options. */
-export interface JobOptions {
-  /**
-   * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
-   * runs all of them, the oldest first. `latest` runs only the newest. Default: `queue`.
-   */
-  readonly overlap?: 'queue' | 'latest' | undefined;
-  /** How many ticks can run at once on all replicas together, at most 100. Default: 1. */
-  readonly concurrency?: number | undefined;
-  /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
-  readonly maxAttempts?: number | undefined;
-  /**
-   * The backoff after the first failed attempt, in milliseconds. It doubles with each further
-   * failure, up to 10 minutes. A value above 10 minutes is used unchanged. Default: 10,000.
-   */
-  readonly backoffMs?: number | undefined;
-  /**
-   * How long one attempt can run, in milliseconds. Then its signal fires with
-   * `COORDINATION_TIMEOUT`. Default: one hour.
-   */
-  readonly timeoutMs?: number | undefined;
-  /**
-   * A tick that could not begin within this time is skipped, in milliseconds. At least 10,000.
-   * Default: 48 hours.
-   */
-  readonly catchUpWindowMs?: number | undefined;
-  /**
-   * How long other replicas wait after the replica that runs a tick has died, in milliseconds.
-   * Default: 10,000.
-   */
-  readonly ttlMs?: number | undefined;
-  /**
-   * Receives the same errors as the coordinator's logger:
-   * - each failed attempt on this replica;
-   * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
-   * - errors from the schedule and requests that the cluster refused, with `tick` undefined.
-   */
-  readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
-}
-
-const atLeast = (least: number) =>
-  rule(`a number, at least ${least}`, (value) => typeof value === 'number' && value >= least);
-
-const JOB: Rules<JobOptions> = {
-  overlap: is.oneOf('queue', 'latest'),
-  concurrency: rule(
-    `a whole number from 1 to ${MAX_CONCURRENCY}`,
-    (value) => is.integerFrom(1).accepts(value) && Number(value) <= MAX_CONCURRENCY,
-  ),
-  maxAttempts: is.integerFrom(1),
-  backoffMs: is.positive,
-  timeoutMs: atLeast(1),
-  catchUpWindowMs: atLeast(MIN_CATCH_UP_WINDOW_MS),
-  ttlMs: is.positive,
-  onError: is.function,
-};
 
 const TICK = rule('a valid Date', (value) => isDate(value) && !isNaN(value.getTime()));
 
@@ -119,35 +60,18 @@ export class Job implements AsyncDisposable {
     options: JobOptions = {},
   ) {
     checkCall('job', { name, schedule, work }, options, JOB);
-    const {
-      overlap = 'queue',
-      concurrency = 1,
-      maxAttempts = DEFAULT_MAX_ATTEMPTS,
-      backoffMs = DEFAULT_BACKOFF_MS,
-      timeoutMs = DEFAULT_RUN_TIMEOUT_MS,
-      catchUpWindowMs = DEFAULT_CATCH_UP_WINDOW_MS,
-    } = options;
-    this.#runner = new JobRunner(context, name, work, {
-      ...options,
-      schedule,
-      overlap,
-      concurrency,
-      maxAttempts,
-      backoffMs,
-      timeoutMs,
-      catchUpWindowMs,
-    });
+    this.#runner = new JobRunner(context, name, work, toPolicy(schedule, options));
   }
 
   /** Reads the ticks that are pending or have failed, on all replicas together. */
   async status(call: Call = {}): Promise<JobStatus> {
     checkCall('status', {}, call);
-    const { context, keys, settings } = this.#runner;
+    const { context, keys, policy } = this.#runner;
     return run(context, call, async (operation) => {
       const { cursor, ticks, runs } = await readState(operation, keys);
       const failed = await readFailed(operation, keys);
       const now = context.process.unixMs();
-      const due = cursor ? dueTicks(settings.schedule, cursor, now, MAX_LISTED_TICKS) : [];
+      const due = cursor ? dueTicks(policy.schedule, cursor, now, MAX_LISTED_TICKS) : [];
       const describe = (tick: number, attempts = 0, error?: string): TickStatus => {
         const status = { tick: dateOf(tick), attempts, isRunning: runs.has(tick) };
         return error === undefined ? status : { ...status, error };
@@ -171,7 +95,7 @@ export class Job implements AsyncDisposable {
   async retry(tick: Date, call: Call = {}): Promise<void> {
     checkArgument('the tick of retry', tick, TICK);
     checkCall('retry', {}, call);
-    const { context, keys, name, settings } = this.#runner;
+    const { context, keys, name, policy } = this.#runner;
     const time = tick.getTime();
     await run(context, call, async (operation) => {
       const { cursor, ticks } = await readState(operation, keys);
@@ -180,7 +104,7 @@ export class Job implements AsyncDisposable {
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
       // A schedule that counts from the previous tick never confirms a tick.
-      if (!isKnown && tickAfter(settings.schedule, time - 1) !== time) {
+      if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +
             'pass a time that the schedule returns, or a failed tick from status()',

@@ -4,7 +4,7 @@ import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkCall } from '../arguments.js';
+import { checkCall } from '../arguments.js';
 import { type Context, type Operation, type RecordLease, run, untilClosed } from '../context.js';
 import { CoordinationError } from '../errors.js';
 import { Lease, revoke, toTtlSeconds } from '../lease.js';
@@ -13,7 +13,7 @@ import { isCreatedAt } from '../values.js';
 import { putLabel, readHolder, readIfPermitted, rethrowWithHolder, withLabel } from './holder.js';
 import { Lock } from './lock.js';
 import { DONE } from './own-keys.js';
-import { Wait } from './watch.js';
+import { WAIT, Wait } from './watch.js';
 import { type Claim, createClaim, supervise } from './work.js';
 
 /*
@@ -66,7 +66,7 @@ const KEEP = rule(
   `a number above 0, at most ${MAX_KEEP_MS}`,
   (value) => is.positive.accepts(value) && Number(value) <= MAX_KEEP_MS,
 );
-const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, waitMs: is.number, ...CALL };
+const ONCE: Rules<OnceOptions> = { keepMs: KEEP, ttlMs: is.positive, ...WAIT };
 
 /** The result of {@link Coordinator.once}. In both cases the work is done. */
 export type OnceResult<R> =

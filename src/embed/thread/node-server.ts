@@ -4,7 +4,7 @@ import { MemoryBudget } from '../../admission/memory-budget.js';
 import { SERVER_STOPPED, statusOf } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import { every, TICK_MS, TickClock } from '../../lib/clock.js';
+import { type Clock, every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
 import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
@@ -24,7 +24,7 @@ import {
   STATE_INTERVAL_MS,
   TRANSFER_LEADERSHIP,
 } from '../protocol.js';
-import { stateReader } from './member-state.js';
+import type { NodeStatus } from '../status.js';
 import { NodeSession } from './session.js';
 
 /** Serves the nodes of one member, in this process and in others. */
@@ -191,4 +191,75 @@ async function transferLeadership(member: Member, target: string): Promise<void>
     'MEMBER_BAD_TRANSFEREE',
     `there is no member ${target}; the members are ${names.join(', ')}`,
   );
+}
+
+/**
+ * Returns a function that describes a running member for its nodes. Call it on every leader change,
+ * because it records when the leader was lost.
+ */
+function stateReader(server: Server, name: string, clock: Clock): () => MemberState {
+  let leaderlessSince: number | null = null;
+  let isReady = false;
+  void server.ready.then(() => (isReady = true));
+  return () => {
+    const status = readStatus(server.member, name);
+    const now = clock.now();
+    leaderlessSince = status.leader === null ? (leaderlessSince ?? now) : null;
+    return {
+      status,
+      clientUrls: server.clientUrls,
+      isReady: isReady && !status.isStopped,
+      whyNoLeader:
+        leaderlessSince === null
+          ? null
+          : explainNoLeader(server, status.term, now - leaderlessSince),
+    };
+  };
+}
+
+/**
+ * For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not
+ * answer`.
+ */
+function explainNoLeader({ member, reaches }: Server, term: number, forMs: number): string {
+  const peers = member
+    .members()
+    .filter(({ id }) => id !== member.memberId)
+    .map(({ id, peerURLs }) => `${peerURLs.join()} ${reaches(id) ? 'answers' : 'does not answer'}`);
+  const why = peers.join('; ') || 'this member is alone, and will lead after its election timeout';
+  return `none known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
+}
+
+function readStatus(member: Member, name: string): NodeStatus {
+  const {
+    memberId,
+    clusterId,
+    leaderId,
+    role,
+    term,
+    revision,
+    commitIndex,
+    lastApplied,
+    dbSizeBytes,
+  } = member.status();
+  return {
+    id: formatPaddedId(memberId),
+    name,
+    clusterId: formatPaddedId(clusterId),
+    role,
+    term,
+    isStopped: member.isStopped,
+    leader: leaderId === null ? null : formatPaddedId(leaderId),
+    revision,
+    commitIndex,
+    appliedIndex: lastApplied,
+    dbSizeBytes,
+    members: member.members().map(({ id, name, isLearner, peerURLs, clientURLs }) => ({
+      id: formatPaddedId(id),
+      name,
+      isLearner,
+      peerUrls: peerURLs,
+      clientUrls: clientURLs,
+    })),
+  };
 }
