@@ -13,11 +13,8 @@ export type { ClientErrorReason } from './client/reasons.js';
 export { RemoteClient, type RemoteClientOptions } from './client/remote-client.js';
 export type { TlsOptions } from './client/tls-options.js';
 export type * from './client/types.js';
-export {
-  type Coordinator,
-  createCoordinator,
-  type CreateCoordinatorOptions,
-} from './coordination/coordinator.js';
+export type { CreateCoordinatorOptions } from './coordination/context.js';
+export { type Coordinator, createCoordinator } from './coordination/coordinator.js';
 export { CoordinationError } from './coordination/errors.js';
 export {
   AuthService,

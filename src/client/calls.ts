@@ -259,8 +259,8 @@ function canRepeat(thrown: unknown): thrown is ClientError {
 function asMaybeApplied(thrown: unknown): unknown {
   if (!(thrown instanceof ClientError)) return thrown;
   // Copy the error, because calls that wait for the same login or connection share it.
-  const { code, message, endpoint, retryable, status, cause } = thrown;
-  return new ClientError(code, message, { endpoint, retryable, status, cause, maybeApplied: true });
+  const { code, message, cause } = thrown;
+  return new ClientError(code, message, { ...thrown, cause, maybeApplied: true });
 }
 
 /** Fills in an empty header if the server sent none. */

@@ -25,8 +25,7 @@ export interface ChannelCall {
 
 /** The client's end of a stream. */
 export interface ChannelStream {
-  /** Returns false when the send buffer is full and the caller should wait. */
-  send(message: Uint8Array): boolean;
+  send(message: Uint8Array): void;
   /** Half-closes the stream: the client sends no more messages. */
   end(): void;
   /** Cancels the stream. The listener is not called afterwards. */

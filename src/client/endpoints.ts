@@ -69,7 +69,9 @@ export class Endpoints {
       if (signal?.aborted) break;
       this.#setDown(endpoint);
     }
-    return Promise.any(dials).catch(({ errors }: AggregateError) => rethrow(errors));
+    return Promise.any(dials).catch(({ errors }: AggregateError) =>
+      rethrow(errors as ClientError[]),
+    );
   }
 
   /** Records how a call failed. */
@@ -134,12 +136,10 @@ export class Endpoints {
 }
 
 /** Throws the error of an aborted call, or one that groups the endpoints by failure reason. */
-function rethrow(errors: readonly unknown[]): never {
-  const failures = errors.map((thrown) => {
-    if (thrown instanceof ClientError && thrown.code === 'CLIENT_UNREACHABLE') return thrown;
-    throw thrown;
-  });
-  const names = (some: ClientError[]) => some.map(({ endpoint }) => endpoint);
+function rethrow(failures: readonly ClientError[]): never {
+  const other = failures.find(({ code }) => code !== 'CLIENT_UNREACHABLE');
+  if (other !== undefined) throw other;
+  const names = (some: typeof failures) => some.map(({ endpoint }) => endpoint);
   const reasons = [...groupBy(failures, ({ message }) => message)].map(
     ([reason, alike]) => `${names(alike).join(', ')}: ${reason}`,
   );

@@ -62,14 +62,7 @@ export class ClientError extends RaftkvError {
   constructor(
     code: ClientErrorCode,
     message: string,
-    details: {
-      readonly endpoint?: string;
-      readonly retryable?: boolean;
-      readonly maybeApplied?: boolean;
-      readonly status?: number | null;
-      readonly compactRevision?: number;
-      readonly cause?: unknown;
-    } = {},
+    details: Partial<Omit<ClientError, keyof RaftkvError | 'reason'>> & ErrorOptions = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;

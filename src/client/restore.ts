@@ -1,5 +1,5 @@
 /* The restore of a backup into a running cluster, for `raftkv snapshot restore`. */
-import type { Clock } from '../lib/clock.js';
+import { type Clock, every } from '../lib/clock.js';
 import {
   type RestoreRequest,
   RestoreRequest_Step as Step,
@@ -48,10 +48,15 @@ export async function restoreCluster(
     const options = { timeoutMs, isIdempotent: true, waitForReady: true, signal: until };
     return client.call(method, { ...request, id, backup }, options);
   };
-  const ended = new AbortController();
+  let stopRenewing: (() => void) | undefined;
   try {
     await send({ step: Step.BEGIN, sizeBytes, backupTimelineId }, STEP_TIMEOUT_MS, signal);
-    void keepAlive(client, id, clock, ended.signal);
+    // Errors are ignored, because the next step reports a lost lease.
+    stopRenewing = every(
+      clock,
+      RENEWAL_MS,
+      () => void client.leaseKeepAlive(id).catch(() => undefined),
+    );
     await restore.save();
     for (let offset = 0; offset < sizeBytes; offset += PART_BYTES) {
       const data = await restore.read(offset);
@@ -68,14 +73,6 @@ export async function restoreCluster(
     await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);
     throw thrown;
   } finally {
-    ended.abort();
-  }
-}
-
-/** Renews the restore's lease. Errors are ignored, because the next step reports a lost lease. */
-async function keepAlive(client: Client, id: bigint, clock: Clock, signal: AbortSignal) {
-  while (!signal.aborted) {
-    await client.leaseKeepAlive(id, { signal }).catch(() => undefined);
-    await clock.sleep(RENEWAL_MS, signal);
+    stopRenewing?.();
   }
 }

@@ -3,6 +3,7 @@ import {
   createMaterial,
   DEFAULT_RULES,
   TlsFileSource,
+  type TlsMaterial,
   type TlsSource,
 } from '../tls/certificate-files.js';
 import { ClientError } from './errors.js';
@@ -68,22 +69,14 @@ export function createTlsSource(
     const [given, missing] = files.cert ? ['cert', 'key'] : ['key', 'cert'];
     throw refusal(`${names(given)} is given without ${names(missing)}; give both`);
   }
-  let opened: Promise<TlsSource> | null = null;
-  const open = async (): Promise<TlsSource> => {
-    if (!hasPem) return TlsFileSource.open(files, DEFAULT_RULES);
+  if (hasPem) {
     const bytes = { ca: pemBytes(ca), cert: pemBytes(cert), key: pemBytes(key) };
-    const material = createMaterial(files, bytes, DEFAULT_RULES);
-    return { current: () => Promise.resolve(material) };
-  };
+    let material: TlsMaterial | undefined;
+    return { current: async () => (material ??= createMaterial(files, bytes, DEFAULT_RULES)) };
+  }
+  let opened: TlsSource | undefined;
   return {
-    async current() {
-      try {
-        return await (await (opened ??= open())).current();
-      } catch (thrown) {
-        opened = null;
-        throw thrown;
-      }
-    },
+    current: async () => (opened ??= await TlsFileSource.open(files, DEFAULT_RULES)).current(),
   };
 }
 

@@ -137,11 +137,6 @@ export const CODEC = rule('a codec, such as json(), or a Standard Schema', (valu
   return isSchema(value) || (typeof encode === 'function' && typeof decode === 'function');
 });
 
-/** The part of a codec that readers need. */
-export type Decoder<T> = Pick<Codec<T>, 'decode'>;
-/** The part of a codec that writers need. */
-export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
-
 /** Treats a schema as `json(schema)`, even if it has `encode` and `decode` as zod schemas do. */
 export function toCodec<T, Input>(
   codec: Codec<T, Input> | StandardSchema<unknown, T>,

@@ -3,12 +3,8 @@ import type { TlsOptions } from '../client/tls-options.js';
 import type { Login } from '../client/types.js';
 import { is, type Rules } from '../lib/options.js';
 import { checkArgument, checkOptions } from './arguments.js';
-import {
-  COORDINATOR,
-  type Coordinator,
-  type CoordinatorOptions,
-  createCoordinator,
-} from './coordinator.js';
+import { COORDINATOR, type CoordinatorOptions } from './context.js';
+import { type Coordinator, createCoordinator } from './coordinator.js';
 
 /** The options of {@link connect}. `defaultTimeoutMs` also limits `connect` itself. */
 export interface ConnectOptions extends CoordinatorOptions {

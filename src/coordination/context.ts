@@ -2,16 +2,58 @@ import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
 import type { ClientErrorReason } from '../client/reasons.js';
 import type { Bytes, CallOptions, GetRequestOptions, Txn, TxnResponse } from '../client/types.js';
-import type { Clock } from '../lib/clock.js';
-import type { Deadlines } from '../lib/deadlines.js';
-import type { Logger } from '../lib/logger.js';
-import { onAnyAbort } from '../lib/on-abort.js';
-import type { Random } from '../lib/random.js';
-import type { ProcessInfo } from '../lib/this-process.js';
-import type { Closing } from './closing.js';
+import { BootClock, type Clock } from '../lib/clock.js';
+import { Deadlines } from '../lib/deadlines.js';
+import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
+import { onAbort, onAnyAbort } from '../lib/on-abort.js';
+import { is, type Rules } from '../lib/options.js';
+import { type Random, SystemRandom } from '../lib/random.js';
+import { type ProcessInfo, thisProcess } from '../lib/this-process.js';
+import { checkOptions } from './arguments.js';
+import { Closing } from './closing.js';
 import { closed } from './errors.js';
+import { coordinatorLogger } from './logger.js';
 import { NamespacedClient } from './namespaced-client.js';
 import type { Call } from './types.js';
+
+/** The options of every coordinator. */
+export interface CoordinatorOptions {
+  /** A prefix for all keys and names. Returned keys do not contain it. */
+  readonly namespace?: string | undefined;
+  /** The timeout of calls without `timeoutMs`, in milliseconds. Default: 5000. */
+  readonly defaultTimeoutMs?: number | undefined;
+  /**
+   * How long {@link Coordinator.close} waits until work has ended and locks are released, in
+   * milliseconds. Default: 5000.
+   */
+  readonly closeGraceMs?: number | undefined;
+  /**
+   * Receives failures of work, lost leases and late jobs. Default: the `logger` of `startNode` if
+   * there is one, and otherwise process warnings.
+   */
+  readonly logger?: Logger | ConsoleLogger | undefined;
+}
+
+export const COORDINATOR: Rules<CoordinatorOptions> = {
+  namespace: is.string,
+  defaultTimeoutMs: is.number,
+  closeGraceMs: is.number,
+  logger: LOGGER,
+};
+
+/** The options of {@link createCoordinator}. */
+export interface CreateCoordinatorOptions extends CoordinatorOptions {
+  /** The client that sends the requests. Closing it closes the coordinator with no grace period. */
+  readonly client: Client;
+  /** Closing the coordinator closes the client too. Default: false. */
+  readonly ownsClient?: boolean;
+  /** Default: the system clock. */
+  readonly clock?: Clock;
+  /** Default: the random numbers of the system. */
+  readonly random?: Random;
+  /** @internal */
+  readonly process?: ProcessInfo;
+}
 
 /** The client and the settings that all recipes share. */
 export interface Context {
@@ -38,6 +80,8 @@ export interface Context {
   readonly additions: Map<string, Promise<void>>;
   /** The leases that new records of `once` can share. */
   readonly recordLeases: Set<RecordLease>;
+  /** Closes the coordinator. Can be called twice. */
+  readonly close: () => Promise<void>;
 }
 
 /** A lease for the records of `once` that are written at about the same time. */
@@ -50,6 +94,46 @@ export interface RecordLease {
   uses: number;
   /** Revokes the lease. It stays in `closing.open` until a record is sent or sharing ends. */
   close(): Promise<void>;
+}
+
+/** @throws CoordinationError COORDINATION_BAD_ARGUMENT */
+export function createContext(options: CreateCoordinatorOptions): Context {
+  const {
+    client,
+    ownsClient = false,
+    clock = new BootClock(),
+    random = new SystemRandom(),
+    process = thisProcess(),
+    ...settings
+  } = options;
+  checkOptions('a coordinator', settings, COORDINATOR);
+  const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
+  const logger = coordinatorLogger(clock, settings.logger);
+  const closing = new Closing(client.closed, clock, logger, closeGraceMs);
+  let end: Promise<void> | undefined;
+  const close = () =>
+    (end ??= closing.run().then(() => {
+      removeListener();
+      if (ownsClient) client.close();
+    }));
+  // Without the client, no operation can finish.
+  const removeListener = onAbort(client.closed, () => void close());
+  const context: Context = {
+    client,
+    prefix: '',
+    clock,
+    random,
+    process,
+    logger,
+    defaultTimeoutMs,
+    deadlines: new Deadlines(clock),
+    closing,
+    signal: closing.begun,
+    additions: new Map(),
+    recordLeases: new Set(),
+    close,
+  };
+  return withPrefix(context, namespace);
 }
 
 /** Returns a context whose operations continue during the grace period of `close()`. */
@@ -222,7 +306,7 @@ export function iterate<T>(
       const iterator = runIterator(context, { signal, timeoutMs: Infinity }, body, returned.signal);
       return {
         next: () =>
-          iterator.next().catch((thrown) => {
+          iterator.next().catch((thrown: unknown) => {
             const isClosed = context.signal.aborted && thrown === context.signal.reason;
             if (!returned.signal.aborted && !isClosed) throw thrown;
             return iterator.return();

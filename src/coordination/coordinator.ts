@@ -1,15 +1,14 @@
-import type { Client } from '../client/client.js';
-import { BootClock, type Clock } from '../lib/clock.js';
-import { Deadlines } from '../lib/deadlines.js';
-import { type ConsoleLogger, LOGGER, type Logger } from '../lib/logger.js';
-import { onAbort } from '../lib/on-abort.js';
-import { is, type Rules } from '../lib/options.js';
-import { type Random, SystemRandom } from '../lib/random.js';
-import { type ProcessInfo, thisProcess } from '../lib/this-process.js';
+import { is } from '../lib/options.js';
 import { checkArgument, checkCall, checkOptions } from './arguments.js';
-import { Closing } from './closing.js';
 import { CODEC, type Codec, type StandardSchema, text, toCodec } from './codecs.js';
-import { type Context, run, untilClosed, withPrefix } from './context.js';
+import {
+  type Context,
+  createContext,
+  type CreateCoordinatorOptions,
+  run,
+  untilClosed,
+  withPrefix,
+} from './context.js';
 import {
   type DeleteResult,
   KeyStore,
@@ -20,7 +19,6 @@ import {
   toArray,
 } from './kv.js';
 import { Lease } from './lease.js';
-import { coordinatorLogger } from './logger.js';
 import { type AssignedItem, Assignment, type AssignOptions } from './recipes/assign.js';
 import { Barrier } from './recipes/barrier.js';
 import { Counter } from './recipes/counter.js';
@@ -56,45 +54,6 @@ import { type ClusterStatus, readStatus } from './status.js';
 import { type Transaction, txn, type TxnResult } from './txn.js';
 import type { Call, Cancellable, Entry, Holder, Key, Prefix } from './types.js';
 
-/** The options of every coordinator. */
-export interface CoordinatorOptions {
-  /** A prefix for all keys and names. Returned keys do not contain it. */
-  readonly namespace?: string | undefined;
-  /** The timeout of calls without `timeoutMs`, in milliseconds. Default: 5000. */
-  readonly defaultTimeoutMs?: number | undefined;
-  /**
-   * How long {@link Coordinator.close} waits until work has ended and locks are released, in
-   * milliseconds. Default: 5000.
-   */
-  readonly closeGraceMs?: number | undefined;
-  /**
-   * Receives failures of work, lost leases and late jobs. Default: the `logger` of `startNode` if
-   * there is one, and otherwise process warnings.
-   */
-  readonly logger?: Logger | ConsoleLogger | undefined;
-}
-
-export const COORDINATOR: Rules<CoordinatorOptions> = {
-  namespace: is.string,
-  defaultTimeoutMs: is.number,
-  closeGraceMs: is.number,
-  logger: LOGGER,
-};
-
-/** The options of {@link createCoordinator}. */
-export interface CreateCoordinatorOptions extends CoordinatorOptions {
-  /** The client that sends the requests. Closing it closes the coordinator with no grace period. */
-  readonly client: Client;
-  /** Closing the coordinator closes the client too. Default: false. */
-  readonly ownsClient?: boolean;
-  /** Default: the system clock. */
-  readonly clock?: Clock;
-  /** Default: the random numbers of the system. */
-  readonly random?: Random;
-  /** @internal */
-  readonly process?: ProcessInfo;
-}
-
 /** The options of {@link Coordinator.namespace}. */
 export interface NamespaceOptions<CodecOrSchema> {
   /** Decides the type of the values. */
@@ -107,41 +66,7 @@ export interface NamespaceOptions<CodecOrSchema> {
  * @throws {@link CoordinationError} `COORDINATION_BAD_ARGUMENT`
  */
 export function createCoordinator(options: CreateCoordinatorOptions): Coordinator {
-  const {
-    client,
-    ownsClient = false,
-    clock = new BootClock(),
-    random = new SystemRandom(),
-    process = thisProcess(),
-    ...settings
-  } = options;
-  checkOptions('a coordinator', settings, COORDINATOR);
-  const { namespace = '', defaultTimeoutMs = 5_000, closeGraceMs = 5_000 } = settings;
-  const logger = coordinatorLogger(clock, settings.logger);
-  const closing = new Closing(client.closed, clock, logger, closeGraceMs);
-  const context: Context = {
-    client,
-    prefix: '',
-    clock,
-    random,
-    process,
-    logger,
-    defaultTimeoutMs,
-    deadlines: new Deadlines(clock),
-    closing,
-    signal: closing.begun,
-    additions: new Map(),
-    recordLeases: new Set(),
-  };
-  let end: Promise<void> | undefined;
-  const close = () =>
-    (end ??= closing.run().then(() => {
-      removeListener();
-      if (ownsClient) client.close();
-    }));
-  // Without the client, no operation can finish.
-  const removeListener = onAbort(client.closed, () => void close());
-  return new Coordinator(withPrefix(context, namespace), text, close);
+  return new Coordinator(createContext(options), text);
 }
 
 /**
@@ -161,13 +86,11 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   readonly #context: Context;
   /** For reads and writes, which remain available during the grace period of `close()`. */
   readonly #store: KeyStore<T, Input>;
-  readonly #close: () => Promise<void>;
 
   /** @internal */
-  constructor(context: Context, codec: Codec<T, Input>, close: () => Promise<void>) {
+  constructor(context: Context, codec: Codec<T, Input>) {
     this.#context = context;
     this.#store = new KeyStore(untilClosed(context), codec);
-    this.#close = close;
   }
 
   /**
@@ -523,11 +446,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   ): Coordinator<T, Input> | Coordinator<U, UInput> {
     checkArgument('the prefix of namespace', prefix, is.string);
     checkOptions('namespace', options, { codec: is.defined(CODEC) });
-    const context = withPrefix(this.#context, prefix);
-    const close = () => Promise.resolve();
+    const context = { ...withPrefix(this.#context, prefix), async close() {} };
     return options?.codec === undefined
-      ? new Coordinator(context, this.#store.codec, close)
-      : new Coordinator(context, toCodec(options.codec), close);
+      ? new Coordinator(context, this.#store.codec)
+      : new Coordinator(context, toCodec(options.codec));
   }
 
   /** Returns the cluster status as one member sees it. It works even without a leader. */
@@ -546,7 +468,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * `work`.
    */
   close(): Promise<void> {
-    return this.#close();
+    return this.#context.close();
   }
 
   /** Calls {@link Coordinator.close}. */

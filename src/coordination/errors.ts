@@ -42,12 +42,9 @@ export class CoordinationError extends RaftkvError {
   constructor(
     code: CoordinationErrorCode,
     message: string,
-    details: {
-      readonly retryable?: boolean;
-      readonly maybeApplied?: boolean;
-      readonly cause?: unknown;
-      readonly holder?: Holder;
-    } = {},
+    details: Partial<
+      Pick<CoordinationError, 'retryable' | 'maybeApplied' | 'cause' | 'holder'>
+    > = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;

@@ -10,7 +10,8 @@ export {
   type StandardSchema,
   text,
 } from './codecs.js';
-export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordinator.js';
+export type { CoordinatorOptions } from './context.js';
+export type { Coordinator, NamespaceOptions } from './coordinator.js';
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';

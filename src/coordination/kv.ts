@@ -99,9 +99,6 @@ export interface DeleteResult {
 
 const DEFAULT_PAGE_SIZE = 1_000;
 
-/** Computes the new value of a key. `old` is undefined if the key does not exist. */
-type Change<T, Input> = (old: T | undefined) => Input | Promise<Input>;
-
 /** Reads and writes the keys of a namespace. {@link Coordinator} documents the methods. */
 export class KeyStore<T, Input> {
   constructor(
@@ -161,29 +158,30 @@ export class KeyStore<T, Input> {
     return { deleted, revision: header.revision };
   }
 
-  async update(key: Key, change: Change<T, Input>, call: Call = {}): Promise<Entry<T>> {
-    checkCall('update', { key, change }, call);
-    return run(this.context, call, (operation) => this.swap(operation, key, change));
-  }
-
   /**
    * Repeats a compare-and-swap until no other client has written in between. The key keeps its
    * lease. Errors with `maybeApplied` are not retried, because `change` could be applied twice.
    */
-  async swap(operation: Operation, key: Key, change: Change<T, Input>): Promise<Entry<T>> {
-    const { codec } = this;
-    let { kv: old } = await operation.get(key);
-    for (;;) {
-      const value = encodeValue(key, await change(old && decodeValue(old, codec)), codec);
-      const { succeeded, responses } = await operation.txn({
-        compare: [isModifiedAt(key, old?.modRevision)],
-        success: [opPut(key, value, { ignoreLease: old !== undefined }), opGet(key)],
-        failure: [opGet(key)],
-      });
-      const [current] = rangeResult(responses.at(-1));
-      if (succeeded) return toEntry(current as KeyValue, codec);
-      old = current;
-    }
+  async update(
+    key: Key,
+    change: (old: T | undefined) => Input | Promise<Input>,
+    call: Call = {},
+  ): Promise<Entry<T>> {
+    checkCall('update', { key, change }, call);
+    const { context, codec } = this;
+    return run(context, call, async (operation) => {
+      let { kv } = await operation.get(key);
+      for (;;) {
+        const value = encodeValue(key, await change(kv && decodeValue(kv, codec)), codec);
+        const { succeeded, responses } = await operation.txn({
+          compare: [isModifiedAt(key, kv?.modRevision)],
+          success: [opPut(key, value, { ignoreLease: kv !== undefined }), opGet(key)],
+          failure: [opGet(key)],
+        });
+        [kv] = rangeResult(responses.at(-1));
+        if (succeeded) return toEntry(kv as KeyValue, codec);
+      }
+    });
   }
 
   /** Reads all pages at one revision: the requested revision, or else the first page's. */

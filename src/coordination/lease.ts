@@ -129,7 +129,7 @@ export class Lease implements AsyncDisposable {
     const error = leaseLost(why, cause);
     this.#abort(error);
     this.#context.logger.warn({ lease: this.id, holds: this.#name, err: error }, 'lost a lease');
-    if (leaseLostChannel.hasSubscribers) leaseLostChannel.publish({ lease: this.id, error });
+    leaseLostChannel.publish({ lease: this.id, error });
   }
 
   /**

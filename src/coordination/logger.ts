@@ -13,9 +13,11 @@ import {
  * or it throws, the line becomes a process warning.
  */
 export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger): Logger {
-  const fallback = processWarnings(clock);
-  if (given === undefined) return fallback;
-  const logger = toLogger(given);
+  // Limit repeated warnings, because thousands of items can fail together.
+  const limited = new LimitedLog({ ...silentLogger, warn: emit }, () => clock.now());
+  const warn = (fields: object, message: string) => limited.warn(message, fields, message);
+  const fallback: Logger = { ...silentLogger, warn, error: emit };
+  const logger = given ? toLogger(given) : fallback;
   const guarded = (level: 'warn' | 'error') => (fields: object, message: string) => {
     try {
       logger[level](fields, message);
@@ -24,13 +26,6 @@ export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger):
     }
   };
   return { ...silentLogger, warn: guarded('warn'), error: guarded('error') };
-}
-
-/** Limits repeated warnings, because thousands of items can fail together. */
-function processWarnings(clock: Clock): Logger {
-  const limited = new LimitedLog({ ...silentLogger, warn: emit }, () => clock.now());
-  const warn = (fields: object, message: string) => limited.warn(message, fields, message);
-  return { ...silentLogger, warn, error: emit };
 }
 
 function emit({ err, ...fields }: { readonly err?: Error }, message: string): void {

@@ -2,13 +2,12 @@ import { compare, rangeResult, opDelete, opGet, opPut, type Relation } from '../
 import type { Txn } from '../client/types.js';
 import { is, type Rule, type Rules } from '../lib/options.js';
 import { checkArgument, checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
-import type { Encoder } from './codecs.js';
 import { run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import type { KeyStore } from './kv.js';
 import { LEASE, type Lease, requireLeaseId, rethrowAsLost } from './lease.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
-import { encodeValue, toRange, toEntry } from './values.js';
+import { type Encoder, encodeValue, toRange, toEntry } from './values.js';
 
 /**
  * Comparisons and operations that the cluster executes atomically. It is plain data: `then` is an

@@ -4,9 +4,14 @@ import type { Bytes, KeyValue, Txn } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { formatPaddedId } from '../lib/ids.js';
 import { isBytes } from '../lib/options.js';
-import type { Decoder, Encoder } from './codecs.js';
+import type { Codec } from './codecs.js';
 import { CoordinationError } from './errors.js';
 import type { Entry, Key, Prefix } from './types.js';
+
+/** The part of a codec that readers need. */
+export type Decoder<T> = Pick<Codec<T>, 'decode'>;
+/** The part of a codec that writers need. */
+export type Encoder<Input> = Pick<Codec<Input>, 'encode'>;
 
 /** @throws CoordinationError COORDINATION_BAD_VALUE, which names the key */
 export function encodeValue<T>(key: Key, value: T, codec: Encoder<T>): Bytes {

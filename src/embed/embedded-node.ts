@@ -4,12 +4,8 @@ import { ClusterClient, type ClusterClientOptions } from '../client/cluster-clie
 import { toClientError } from '../client/errors.js';
 import { executeRepair, planRepair } from '../client/repair.js';
 import { ConfigError } from '../config/errors.js';
-import {
-  COORDINATOR,
-  type Coordinator,
-  type CoordinatorOptions,
-  createCoordinator,
-} from '../coordination/coordinator.js';
+import { COORDINATOR, type CoordinatorOptions } from '../coordination/context.js';
+import { type Coordinator, createCoordinator } from '../coordination/coordinator.js';
 import { BootClock } from '../lib/clock.js';
 import { CLOSE_MARGIN_MS } from '../lib/limits.js';
 import { LOGGER, type Logger, toLogger } from '../lib/logger.js';

@@ -148,12 +148,12 @@ class OpenCall implements ChannelStream, Bounded {
     this.cutOff(DEADLINE_PASSED);
   }
 
-  send(message: Uint8Array): boolean {
-    return this.connection.send(this.#id, null, message);
+  send(message: Uint8Array): void {
+    this.connection.frames.send(this.#id, null, message);
   }
 
   end(): void {
-    this.connection.send(this.#id, { kind: 'halfClose' });
+    this.connection.frames.send(this.#id, { kind: 'halfClose' });
   }
 
   cancel(): void {
@@ -183,7 +183,7 @@ export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 /** The connection of a node to one run of its member. */
 export class MemberConnection {
   readonly closed: Promise<void>;
-  readonly #frames: FrameSocket<NodeHead, MemberHead>;
+  readonly frames: FrameSocket<NodeHead, MemberHead>;
   readonly #calls = new SeededMap<number, OpenCall>();
   #lastId = NO_CALL;
   #unaryCalls = 0;
@@ -196,7 +196,7 @@ export class MemberConnection {
     private readonly onNotice: (notice: Notice) => void,
   ) {
     this.closed = new Promise((resolve) => socket.once('close', resolve));
-    this.#frames = new FrameSocket(socket, clock, {
+    this.frames = new FrameSocket(socket, clock, {
       onFrame: (id, head, body) => this.#onFrame(id, head, body),
       onClose: () => {
         this.#phase = 'over';
@@ -214,28 +214,22 @@ export class MemberConnection {
    * @throws ChannelError if the member has stopped reading
    */
   start(head: CallHead, call: OpenCall, request?: Uint8Array): number {
-    if (this.#frames.queuedBytes > MAX_QUEUED_BYTES) throw toChannelError(TOO_MANY_REQUESTS);
+    if (this.frames.queuedBytes > MAX_QUEUED_BYTES) throw toChannelError(TOO_MANY_REQUESTS);
     const id = ++this.#lastId;
     this.#calls.set(id, call);
     if (call.isUnary) this.#unaryCalls++;
-    this.send(id, head, request);
+    this.frames.send(id, head, request);
     return id;
-  }
-
-  /** Sends a frame. Returns false when the caller should wait. */
-  send(id: number, head: NodeHead | null, body?: Uint8Array): boolean {
-    this.#frames.send(id, head, body);
-    return !this.#frames.isFull;
   }
 
   /** Cancels a call. Its call is not called afterwards. */
   cancel(id: number): void {
-    if (this.#remove(id)) this.send(id, { kind: 'cancel' });
+    if (this.#remove(id)) this.frames.send(id, { kind: 'cancel' });
   }
 
   close(): void {
     this.#phase = 'over';
-    this.#frames.close();
+    this.frames.close();
   }
 
   #onFrame(id: number, head: MemberHead | null, body: Buffer): void {
@@ -265,6 +259,6 @@ export class MemberConnection {
   #reportIfDrained(): void {
     if (this.#phase !== 'draining' || this.#unaryCalls > 0) return;
     this.#phase = 'over';
-    this.send(NO_CALL, { kind: 'drained' });
+    this.frames.send(NO_CALL, { kind: 'drained' });
   }
 }

@@ -67,7 +67,7 @@ class LocalLink implements Link {
     this.#connection = new MemberConnection(socket, this.clock, ({ kind }) => {
       this.obstacle = kind === 'hello' ? NOT_JOINED : 'the member is stopping';
     });
-    this.#connection.send(NO_CALL, { kind: 'command' });
+    this.#connection.frames.send(NO_CALL, { kind: 'command' });
     void this.#connection.closed.then(() => {
       this.#connection = null;
       this.obstacle = NOT_RUNNING;

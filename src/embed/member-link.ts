@@ -37,7 +37,7 @@ interface LinkEvents {
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #log: LimitedLog;
   readonly #clock = new SystemClock();
-  /** Aborted when the link has failed or is closed. */
+  /** Aborted with the error when the link has failed, or with null when it is closed. */
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
@@ -53,7 +53,6 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #obstacle = NOT_STARTED;
   #thread: MemberThread | null = null;
   #state: MemberState | null = null;
-  #failure: Error | null = null;
   #isClosing = false;
 
   private constructor(
@@ -79,7 +78,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     await link.until(() => link.#state !== null, Infinity, signal);
     if (!link.isOver && !signal?.aborted) return link;
     await link.close(Infinity);
-    throw link.#failure ?? signal?.reason;
+    throw link.#over.signal.reason ?? signal?.reason;
   }
 
   /** The last state that the member has reported. */
@@ -110,7 +109,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   /** Asks the member to wait for this node if it is about to stop. */
   announceClose(): void {
     this.#isClosing = true;
-    this.#connection?.send(NO_CALL, { kind: 'closing' });
+    this.#connection?.frames.send(NO_CALL, { kind: 'closing' });
   }
 
   /**
@@ -119,12 +118,12 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
    * @throws the error with which the member has stopped, unless it was reported as `failed`
    */
   async close(timeoutMs: number): Promise<boolean> {
-    this.#end();
+    this.#end(null);
     const thread = this.#thread;
     if (thread === null) return true;
     const stopped = new AbortController();
-    const ended = thread.ended.catch((thrown) => {
-      if (this.#failure === null) throw thrown;
+    const ended = thread.ended.catch((thrown: unknown) => {
+      if (this.#over.signal.reason === null) throw thrown;
     });
     const hasStopped = await Promise.race([
       ended.then(() => true),
@@ -239,16 +238,16 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   #fail(thrown: unknown): void {
     if (this.isOver) return;
-    this.#failure = asError(thrown);
-    this.emit('failed', this.#failure);
-    this.#end();
+    const err = asError(thrown);
+    this.emit('failed', err);
+    this.#end(err);
     // Log the failure in every process, because the application may have no `failed` listener. A
     // failed start is reported by `open` instead.
-    if (this.#state !== null) this.logger.error({ err: this.#failure }, 'the member has failed');
+    if (this.#state !== null) this.logger.error({ err }, 'the member has failed');
   }
 
-  #end(): void {
-    this.#over.abort(null);
+  #end(failure: Error | null): void {
+    this.#over.abort(failure);
     this.#connection?.close();
     this.#thread?.stop();
     this.#onDisconnected();

@@ -1,5 +1,6 @@
 import { ClusterClient } from '../client/cluster-client.js';
-import { type CoordinatorOptions, createCoordinator } from '../coordination/coordinator.js';
+import type { CoordinatorOptions } from '../coordination/context.js';
+import { createCoordinator } from '../coordination/coordinator.js';
 import type { Coordinator } from '../coordination/index.js';
 import { LinkChannel } from '../embed/link-channel.js';
 import type { Clock } from '../lib/clock.js';

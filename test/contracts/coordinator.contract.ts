@@ -1,7 +1,7 @@
 import { test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Client } from '../../src/client/client.js';
-import type { CoordinatorOptions } from '../../src/coordination/coordinator.js';
+import type { CoordinatorOptions } from '../../src/coordination/context.js';
 import type { Coordinator } from '../../src/coordination/index.js';
 import { until } from '../until.js';
 import { closingContract } from './coordinator/closing.js';

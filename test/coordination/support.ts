@@ -1,7 +1,8 @@
 import assert from 'node:assert/strict';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { PART_BYTES, restoreCluster } from '../../src/client/restore.js';
-import { type CoordinatorOptions, createCoordinator } from '../../src/coordination/coordinator.js';
+import type { CoordinatorOptions } from '../../src/coordination/context.js';
+import { createCoordinator } from '../../src/coordination/coordinator.js';
 import type { Logger } from '../../src/lib/logger.js';
 import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { TestCluster } from '../../src/testing/index.js';

@@ -2,7 +2,7 @@ import { unlessAborted } from '../../client/errors.js';
 import { is } from '../../lib/options.js';
 import { checkArgument, checkCall } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';
-import { type Context, run } from '../context.js';
+import type { Context } from '../context.js';
 import { KeyStore } from '../kv.js';
 import type { Call } from '../types.js';
 import { Wait } from './watch.js';
@@ -56,24 +56,31 @@ export class Counter {
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkArgument('the amount of add', amount, is.integer);
     checkCall('add', {}, call);
-    const { context } = this.#store;
     // Run additions one at a time. Only one of n concurrent swaps succeeds, so running them
     // concurrently would take n² requests.
-    const { additions, prefix } = context;
+    const { additions, prefix } = this.#store.context;
     const id = prefix + this.#key;
     const earlier = additions.get(id);
-    const adding = run(context, call, async (operation) => {
-      if (earlier !== undefined) {
-        const limits = { signal: operation.signal, waitMs: Math.round(operation.leftMs) };
-        const wait = new Wait(context, limits, `earlier additions to ${this.#key} did not end`);
-        await wait.forOthers(({ signal }) => unlessAborted(earlier, signal));
-      }
-      return this.#store.swap(operation, this.#key, (old = 0) => old + amount);
-    });
+    const adding = this.#addAfter(earlier, amount, call);
     const ended = Promise.allSettled([earlier, adding]).then(() => {
       if (additions.get(id) === ended) additions.delete(id);
     });
     additions.set(id, ended);
     return (await adding).value;
+  }
+
+  async #addAfter(earlier: Promise<void> | undefined, amount: number, call: Call) {
+    const { context } = this.#store;
+    const { signal, timeoutMs: waitMs = context.defaultTimeoutMs } = call;
+    const wait = new Wait(
+      context,
+      { signal, waitMs },
+      `earlier additions to ${this.#key} did not end`,
+    );
+    if (earlier) await wait.forOthers((operation) => unlessAborted(earlier, operation.signal));
+    return this.#store.update(this.#key, (old = 0) => old + amount, {
+      signal,
+      timeoutMs: wait.leftMs,
+    });
   }
 }

@@ -41,13 +41,10 @@ export async function lead(
   const subject = { election: context.prefix + name };
   const wanted = { ...exclusiveLock(name), kind: 'term', value, stop: signal } as const;
   while (!isCancelled()) {
-    let lock: Lock;
-    try {
-      lock = await acquire(context, wanted, options);
-    } catch (thrown) {
-      if (isCancelled()) return;
-      throw thrown;
-    }
+    const lock = await acquire(context, wanted, options).catch((thrown: unknown) => {
+      if (!isCancelled()) throw thrown;
+    });
+    if (!lock) return;
     const term = new LeaderTerm(context, lock, value);
     try {
       const signals = { stop: term.signal, lost: lock.lease.signal };

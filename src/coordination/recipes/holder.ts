@@ -92,9 +92,11 @@ export async function rethrowWithHolder(
   find: Task<Holder | undefined>,
 ): Promise<never> {
   if (!hasCode(error, 'COORDINATION_TIMEOUT', 'COORDINATION_LOCK_TIMEOUT')) throw error;
-  const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find).catch((thrown) => {
-    throw thrown instanceof RaftkvError ? error : thrown;
-  });
+  const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find).catch(
+    (thrown: unknown) => {
+      throw thrown instanceof RaftkvError ? error : thrown;
+    },
+  );
   if (holder === undefined) throw error;
   const { host, pid, since, lease } = holder;
   const who = since

@@ -476,7 +476,7 @@ class Attempt {
 
   /** Like `#write`, but a refused write is reported and not retried. Never rejects. */
   #writeOnce(txn: Txn): Promise<void> {
-    return this.#write(txn).catch((thrown) => {
+    return this.#write(txn).catch((thrown: unknown) => {
       if (!this.job.context.signal.aborted) this.job.onFailure(asError(thrown));
     });
   }

@@ -72,15 +72,13 @@ export class Job implements AsyncDisposable {
       const failed = await readFailed(operation, keys);
       const now = context.process.unixMs();
       const due = cursor ? dueTicks(policy.schedule, cursor, now, MAX_LISTED_TICKS) : [];
-      const describe = (tick: number, attempts = 0, error?: string): TickStatus => {
+      const describe = (tick: number, { attempts = 0, error }: Partial<TickStatus> = {}) => {
         const status = { tick: dateOf(tick), attempts, isRunning: runs.has(tick) };
         return error === undefined ? status : { ...status, error };
       };
-      const describeAll = (records: typeof ticks) =>
-        [...records].map(([tick, { attempts, error }]) => describe(tick, attempts, error));
       return {
-        pending: [...describeAll(ticks), ...due.map((tick) => describe(tick))],
-        failed: describeAll(failed),
+        pending: [...ticks.keys(), ...due].map((tick) => describe(tick, ticks.get(tick))),
+        failed: [...failed].map(([tick, record]) => describe(tick, record)),
       };
     });
   }

@@ -1,4 +1,4 @@
-import { rangeResult, opGet, opPut } from '../../client/messages.js';
+import { keyOf, opGet, opPut, rangeResult } from '../../client/messages.js';
 import { toBuffer } from '../../client/ranges.js';
 import type { Bytes, GetRequestOptions, KeyValue, Txn, TxnResponse } from '../../client/types.js';
 import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../values.js';
@@ -148,12 +148,10 @@ function untilReleased(
   revision: number,
 ): Promise<void> {
   const previous = blockers[0]!;
-  const waitedFor = new Set(
-    (permits === 1 ? [previous] : blockers).map((kv) => kv.key.toString('latin1')),
-  );
-  const range = permits === 1 ? { key: previous.key } : prefixRange(blockedBy);
-  return store.untilDeleted(range, revision + 1, (deleted) => {
-    waitedFor.delete(deleted.toString('latin1'));
+  if (permits === 1) return store.untilDeleted({ key: previous.key }, revision + 1, () => true);
+  const waitedFor = new Set(blockers.map(({ key }) => keyOf(key)));
+  return store.untilDeleted(prefixRange(blockedBy), revision + 1, (deleted) => {
+    waitedFor.delete(keyOf(deleted));
     return waitedFor.size < permits;
   });
 }

@@ -114,26 +114,23 @@ export class Lock implements AsyncDisposable {
     this.lease = lease;
     const { closing, clock } = context;
     const acquiredAt = clock.now();
-    const publish = (channel: typeof lockEndedChannel, since: number): void => {
-      if (!channel.hasSubscribers) return;
-      const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
-      channel.publish({ ...held, durationMs: clock.now() - since });
-    };
-    publish(lockAcquiredChannel, askedAt);
+    const held = { kind, name: context.prefix + name, token: this.token, lease: lease.id };
+    lockAcquiredChannel.publish({ ...held, durationMs: acquiredAt - askedAt });
     const removeListeners = onAnyAbort([closing.begun, stop], ({ reason }) =>
       this.#stop.abort(reason),
     );
     onAbort(lease.signal, () => {
       removeListeners();
-      publish(lockEndedChannel, acquiredAt);
+      lockEndedChannel.publish({ ...held, durationMs: clock.now() - acquiredAt });
       this.#stop.abort(lease.signal.reason);
     });
     closing.waitFor(name, lease.signal);
     runUntil(untilClosed(context), [lease.signal], (operation) =>
       this.#watchKey(operation, position.revision),
-    ).catch((thrown) => {
+    ).catch((thrown: unknown) => {
       // When the coordinator is closed, it revokes the lease.
-      if (!closing.ended.aborted) lease.lose(`key ${this.key} cannot be watched (${thrown})`);
+      if (!closing.ended.aborted)
+        lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
     });
   }
 
@@ -188,7 +185,7 @@ export async function lock(
   options?: LockOptions,
 ): Promise<Lock> {
   checkCall(method, { name: wanted.name }, options, LOCK);
-  return acquire(context, wanted, options).catch((thrown) =>
+  return acquire(context, wanted, options).catch((thrown: unknown) =>
     rethrowWithHolder(context, thrown, (operation) => lockHolder(operation, wanted.blockers)),
   );
 }

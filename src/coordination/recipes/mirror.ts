@@ -3,11 +3,10 @@ import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkCall } from '../arguments.js';
-import type { Decoder } from '../codecs.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
-import { keyText, prefixRange, toEntry } from '../values.js';
+import { type Decoder, keyText, prefixRange, toEntry } from '../values.js';
 import { type ChangeEvent, changes, type DeleteEvent, type PutEvent, toPut } from './watch.js';
 import { callBack } from './work.js';
 
@@ -123,7 +122,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#confirmedAt = context.clock.now();
     this.#following = runUntil(context, [this.signal], (operation) =>
       this.#follow(operation, prefix),
-    ).catch((thrown) => this.#over.abort(thrown));
+    ).catch((thrown: unknown) => this.#over.abort(thrown));
     if (staleAfterMs < Infinity) void this.#checkRepeatedly(prefixRange(prefix).key, onStale);
   }
 

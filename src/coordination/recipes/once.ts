@@ -89,7 +89,7 @@ export async function once<R>(
 ): Promise<OnceResult<R>> {
   checkCall('once', { name: key, work }, options, ONCE);
   const { keepMs = DEFAULT_KEEP_MS } = options;
-  const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown) =>
+  const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown: unknown) =>
     rethrowWithHolder(context, thrown, (operation) => claimHolder(operation, key)),
   );
   if (claimed === null) return { ran: false };
@@ -240,19 +240,20 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
   const { signal } = claimed.lock.lease;
-  const secure = (lease: RecordLease): Promise<boolean> =>
-    run(context, { signal }, (operation) => renewOrGrant(operation, lease)).then(
-      () => true,
-      () => false,
-    );
+  const secure = (lease: RecordLease) =>
+    run(context, { signal }, (operation) => renewOrGrant(operation, lease));
   for (;;) {
     const sharedMs = Math.min(claimed.recordLease.sharedUntil - clock.now(), DEFAULT_KEEP_MS);
     await clock.sleep(Math.max(sharedMs, RETRY_DELAY_MS), signal);
     if (signal.aborted) return;
     const current = chooseRecordLease(context, keepMs);
-    if (await secure(current)) claimed.recordLease = current;
-    // If this fails too, `recordAsDone` tries again, and reports its error.
-    else await secure(claimed.recordLease);
+    try {
+      await secure(current);
+      claimed.recordLease = current;
+    } catch {
+      // If this fails too, `recordAsDone` tries again, and reports its error.
+      await secure(claimed.recordLease).catch(() => undefined);
+    }
   }
 }
 

@@ -3,12 +3,11 @@ import { opPut } from '../../client/messages.js';
 import type { Bytes } from '../../client/types.js';
 import { is, type Rules } from '../../lib/options.js';
 import { CALL, checkCall } from '../arguments.js';
-import type { Encoder } from '../codecs.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError } from '../errors.js';
 import { Lease } from '../lease.js';
 import type { Call, Key } from '../types.js';
-import { encodeValue, isModifiedAt, keyText } from '../values.js';
+import { type Encoder, encodeValue, isModifiedAt, keyText } from '../values.js';
 import { untilEvent } from './watch.js';
 
 /** The delay before `update` retries while the key is being registered again. */
@@ -97,7 +96,7 @@ export class Registration<in T = string> implements AsyncDisposable {
     this.#finished = runUntil(context, [this.signal], (operation) =>
       this.#keepRegistered(operation),
     )
-      .catch((thrown) => this.#over.abort(thrown))
+      .catch((thrown: unknown) => this.#over.abort(thrown))
       .then(() => this.#lease.close());
   }
 

@@ -10,11 +10,10 @@ import type {
 import { onAbort } from '../../lib/on-abort.js';
 import { is, rule, type Rules } from '../../lib/options.js';
 import { CALL, checkArgument, checkOptions, keyOr } from '../arguments.js';
-import type { Decoder } from '../codecs.js';
 import { type Context, iterate, type Operation, run, setTimer, type Task } from '../context.js';
 import { CoordinationError, type CoordinationErrorCode } from '../errors.js';
 import type { Call, Cancellable, Entry, Key } from '../types.js';
-import { type KeySelector, prefixRange, toEntry } from '../values.js';
+import { type Decoder, type KeySelector, prefixRange, toEntry } from '../values.js';
 import { isOwn, type OwnKeys } from './own-keys.js';
 
 /** Selects one key in calls that take a prefix by default. */
@@ -240,7 +239,7 @@ export class Wait {
     this.startedAt = context.clock.now();
   }
 
-  get #leftMs(): number {
+  get leftMs(): number {
     return this.startedAt + (this.options.waitMs ?? Infinity) - this.context.clock.now();
   }
 
@@ -250,7 +249,7 @@ export class Wait {
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;
-    const call = { signal, timeoutMs: Math.max(timeoutMs, this.#leftMs) };
+    const call = { signal, timeoutMs: Math.max(timeoutMs, this.leftMs) };
     return run(this.context, call, work, ...signals);
   }
 
@@ -259,9 +258,9 @@ export class Wait {
     const { context, options, what, code } = this;
     const error = () =>
       new CoordinationError(code, `${what} within ${options.waitMs} ms`, { retryable: true });
-    if (this.#leftMs <= 0) throw error();
+    if (this.leftMs <= 0) throw error();
     const late = new AbortController();
-    const cancelTimer = setTimer(context, this.#leftMs, () => late.abort(error()));
+    const cancelTimer = setTimer(context, this.leftMs, () => late.abort(error()));
     const call = { signal: options.signal, timeoutMs: Infinity };
     return run(context, call, work, ...signals, late.signal).finally(cancelTimer);
   }

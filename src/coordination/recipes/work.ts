@@ -209,7 +209,7 @@ export abstract class Participant {
       ...signals,
     );
     await this.repeatUntilDone(operation.signal, () =>
-      loop(operation).catch((thrown) => {
+      loop(operation).catch((thrown: unknown) => {
         lease.loseIfNotFound(thrown);
         if (!operation.signal.aborted) throw thrown;
       }),

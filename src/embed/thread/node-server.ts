@@ -6,7 +6,6 @@ import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { type Clock, every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
-import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
@@ -157,23 +156,21 @@ export class NodeServer {
   }
 
   #nodeService({ member, metrics }: Server): ServiceTable {
-    const transfer: UnaryHandler = (request, _call, reply) => {
-      void transferLeadership(member, request.toString())
-        .then(() => null, packError)
-        .then((outcome) => {
-          this.#publish();
-          reply(null, Buffer.from(JSON.stringify(outcome)));
-        });
-    };
-    const readMetrics: UnaryHandler = (_request, _call, reply) => {
-      metrics().then(
-        (text) => reply(null, Buffer.from(text)),
-        (thrown: unknown) => reply(statusOf(asError(thrown), this.logger)),
-      );
-    };
+    const toHandler =
+      (answer: (request: string) => Promise<string>): UnaryHandler =>
+      (request, _call, reply) =>
+        void answer(request.toString()).then(
+          (text) => reply(null, Buffer.from(text)),
+          (error: Error) => reply(statusOf(error, this.logger)),
+        );
+    const transfer = toHandler(async (target) => {
+      const failure = await transferLeadership(member, target).then(() => null, packError);
+      this.#publish();
+      return JSON.stringify(failure);
+    });
     const unary = new Map([
       [TRANSFER_LEADERSHIP, transfer],
-      [METRICS, readMetrics],
+      [METRICS, toHandler(metrics)],
     ]);
     return { unary, streams: new Map() };
   }

@@ -90,12 +90,12 @@ export class NodeSession {
 
   sendState(state: MemberState): void {
     this.#unsentState = state;
-    if (!this.frames.isFull) this.#sendUnsent();
+    this.#sendUnsent();
   }
 
   sendChange(change: MembershipChange): void {
     this.#unsentChanges = [...this.#unsentChanges, change].slice(-MAX_WAITING_CHANGES);
-    if (!this.frames.isFull) this.#sendUnsent();
+    this.#sendUnsent();
   }
 
   /** Ends all open calls with `status`. */
@@ -236,6 +236,7 @@ export class NodeSession {
   }
 
   #sendUnsent(): void {
+    if (this.frames.isFull) return;
     if (this.#unsentState) this.notify({ kind: 'state', state: this.#unsentState });
     this.#unsentState = null;
     for (const change of this.#unsentChanges.splice(0)) this.notify({ kind: 'membership', change });
