@@ -71,7 +71,7 @@ export class Calls {
   constructor(
     readonly clock: Clock,
     readonly random: Random,
-    private readonly endpoints: Endpoints,
+    readonly endpoints: Endpoints,
     private readonly authenticator: Authenticator | undefined,
     private readonly commandTimeoutMs: number,
   ) {}
@@ -213,11 +213,9 @@ export class Calls {
 /** Keeps one token for all calls of a client, because every member accepts the same token. */
 export class Authenticator {
   /** Resolves to undefined if authentication is disabled. If null, the next call authenticates. */
-  #token: Promise<string | undefined> | null;
+  #token: Promise<string | undefined> | null = null;
 
-  constructor(private readonly login: Login | Token) {
-    this.#token = 'token' in login ? Promise.resolve(login.token) : null;
-  }
+  constructor(private readonly login: Login | Token) {}
 
   /** Concurrent callers share one authentication. Rejects with ClientError. */
   token(channel: Channel): Promise<string | undefined> {
@@ -237,7 +235,8 @@ export class Authenticator {
   }
 
   async #authenticate(channel: Channel): Promise<string | undefined> {
-    const { username: name, password } = this.login as Login;
+    if ('token' in this.login) return this.login.token;
+    const { username: name, password } = this.login;
     const { path, request, response } = AuthService.Authenticate;
     try {
       const call = { path, timeoutMs: AUTHENTICATE_MS, requireLeader: true };
@@ -279,9 +278,8 @@ async function sendOnStream(
 ): Promise<Buffer> {
   let response: Buffer | undefined;
   await exchange(channel, call, request, (message) => (response ??= message));
-  if (response === undefined) {
+  if (response === undefined)
     throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
-  }
   return response;
 }
 

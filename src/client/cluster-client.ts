@@ -65,7 +65,6 @@ export const CLUSTER_CLIENT: Rules<ClusterClientOptions> = {
 
 /** A client that fails over to another member when one fails. */
 export class ClusterClient extends Client {
-  readonly #channels: readonly Channel[];
   readonly #calls: Calls;
   readonly #closed = new AbortController();
 
@@ -85,7 +84,6 @@ export class ClusterClient extends Client {
       random = new SystemRandom(),
     } = options;
     const endpoints = new Endpoints(channels, clock, dialTimeoutMs);
-    this.#channels = channels;
     this.#calls = new Calls(
       clock,
       random,
@@ -133,6 +131,6 @@ export class ClusterClient extends Client {
 
   override close(): void {
     this.#closed.abort();
-    for (const channel of this.#channels) channel.close();
+    for (const { channel } of this.#calls.endpoints.all) channel.close();
   }
 }

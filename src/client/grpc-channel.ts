@@ -3,7 +3,6 @@ import { isResolving } from '../lib/names.js';
 import { onAnyAbort } from '../lib/on-abort.js';
 import { MaintenanceService } from '../rpc/generated/etcdserverpb.js';
 import { Status } from '../rpc/status.js';
-import type { TlsSource } from '../tls/certificate-files.js';
 import { TlsChannelCredentials } from '../tls/channel-credentials.js';
 import {
   type Channel,
@@ -43,11 +42,6 @@ const CHANNEL_OPTIONS: grpc.ClientOptions = {
 
 const asIs = (bytes: Uint8Array): Buffer => bytes as Buffer;
 
-/** The TLS settings of all channels of a client. */
-interface ChannelSecurity extends TlsOptions {
-  readonly source: TlsSource;
-}
-
 /** A gRPC connection to one endpoint. Connects at the first call. */
 export class GrpcChannel implements Channel {
   readonly #client: grpc.Client;
@@ -60,13 +54,14 @@ export class GrpcChannel implements Channel {
    */
   constructor(
     readonly endpoint: string,
-    tls: ChannelSecurity | null = null,
+    tls: TlsOptions | null = null,
   ) {
     const { target, host, isSecure } = parseEndpoint(endpoint);
+    const source = createTlsSource(tls ?? {});
     const credentials =
       (isSecure ?? tls !== null)
         ? new TlsChannelCredentials({
-            source: tls?.source ?? createTlsSource({}),
+            source,
             verifies: !tls?.insecureSkipVerify,
             host: tls?.serverName ?? host,
             allowed: { commonNames: [], hostnames: [] },

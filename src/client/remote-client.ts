@@ -2,7 +2,7 @@ import { is, isObject, rule, type Rules } from '../lib/options.js';
 import { CLUSTER_CLIENT, ClusterClient, type ClusterClientOptions } from './cluster-client.js';
 import { checkOptions } from './errors.js';
 import { GrpcChannel } from './grpc-channel.js';
-import { createTlsSource, TLS, type TlsOptions } from './tls-options.js';
+import { TLS, type TlsOptions } from './tls-options.js';
 
 /** The options of {@link RemoteClient}. */
 export interface RemoteClientOptions extends ClusterClientOptions {
@@ -37,9 +37,8 @@ export class RemoteClient extends ClusterClient {
     checkOptions('RemoteClient', options, REMOTE_CLIENT);
     const { endpoints = [], tls = null, ...others } = options;
     checkOptions('tls', tls ?? {}, TLS);
-    const security = tls && { ...tls, source: createTlsSource(tls) };
     super(
-      endpoints.map((endpoint) => new GrpcChannel(endpoint, security)),
+      endpoints.map((endpoint) => new GrpcChannel(endpoint, tls)),
       others,
     );
   }

@@ -30,7 +30,7 @@ export function checkArgument(what: string, value: unknown, expected: Rule): voi
 
 export const CALL: Rules<Call> = { signal: is.signal, timeoutMs: is.number };
 
-/** The rules for the arguments that many methods have. */
+/** An argument with one of these names has the same rule in all methods. */
 const ARGUMENTS = {
   key: is.bytes,
   prefix: is.bytes,
@@ -38,6 +38,12 @@ const ARGUMENTS = {
   work: is.function,
   change: is.function,
   schedule: is.function,
+  ttlMs: is.positive,
+  permits: is.integerFrom(1),
+  revision: is.integerFrom(0),
+  amount: is.integer,
+  value: is.string,
+  transaction: is.object,
 };
 
 type ArgumentName = keyof typeof ARGUMENTS;

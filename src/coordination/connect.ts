@@ -20,12 +20,11 @@ export interface ConnectOptions extends CoordinatorOptions {
   readonly signal?: AbortSignal;
 }
 
-const { endpoints, tls, auth, dialTimeoutMs } = REMOTE_CLIENT;
 const CONNECT: Rules<ConnectOptions> = {
-  endpoints,
-  tls,
-  auth,
-  dialTimeoutMs,
+  endpoints: REMOTE_CLIENT.endpoints,
+  tls: REMOTE_CLIENT.tls,
+  auth: REMOTE_CLIENT.auth,
+  dialTimeoutMs: REMOTE_CLIENT.dialTimeoutMs,
   signal: is.signal,
   ...COORDINATOR,
 };

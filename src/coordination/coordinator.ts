@@ -229,8 +229,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * @param ttlMs rounded up to seconds, and to the server's minimum of 2 seconds by default
    */
   async lease(ttlMs: number, call: Call = {}): Promise<Lease> {
-    checkArgument('ttlMs of lease', ttlMs, is.positive);
-    checkCall('lease', {}, call);
+    checkCall('lease', { ttlMs }, call);
     return run(this.#context, call, (operation) => Lease.grant(operation, ttlMs));
   }
 
@@ -413,7 +412,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /** Returns the queue that is stored below `<name>/`. Its items use this namespace's codec. */
   queue(name: string): Queue<T, Input> {
-    return new Queue(this.#context, this.#store.codec, name);
+    return new Queue(this.#context, this.#store, name);
   }
 
   /**

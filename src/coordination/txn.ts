@@ -1,7 +1,7 @@
 import { compare, rangeResult, opDelete, opGet, opPut, type Relation } from '../client/messages.js';
 import type { Txn } from '../client/types.js';
 import { is, type Rule, type Rules } from '../lib/options.js';
-import { checkArgument, checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
+import { checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
 import { run } from './context.js';
 import { badArgument, CoordinationError } from './errors.js';
 import type { KeyStore } from './kv.js';
@@ -124,9 +124,8 @@ export async function txn<T, Input>(
   transaction: Transaction<Input>,
   call: Call = {},
 ): Promise<TxnResult<T>> {
-  checkArgument('the transaction', transaction, is.object);
+  checkCall('txn', { transaction }, call);
   checkOptions('a transaction', transaction, TRANSACTION);
-  checkCall('txn', {}, call);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
   // A transaction without operations is serializable, so a member could compare stale keys. Adding
   // a read makes it linearizable.

@@ -30,7 +30,7 @@ export interface Link {
   /** Null while the member accepts no calls. */
   readonly connection: MemberConnection | null;
   /** Why `connection` is currently null. */
-  readonly obstacle?: string;
+  readonly obstacle?: string | undefined;
   /** The link will not connect again. */
   readonly isOver: boolean;
   /** Resolves when `isDone` holds, the timeout expires, a signal fires, or the link ends. */

@@ -2,13 +2,11 @@
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
+import { Condition } from '../lib/condition.js';
 import { type Link, LinkChannel, MemberConnection } from './link-channel.js';
 import { connectPrivately, hasEmbeddedMember, memberSocket } from './member-socket.js';
 import { NO_CALL } from './protocol.js';
 import { pathsIn, temporaryDirectories } from './temporary-directory.js';
-
-/** The interval at which a call checks whether the member accepts calls. */
-const POLL_MS = 5;
 
 const NOT_RUNNING = 'no application of this user runs a member there';
 const SILENT = 'the process that runs the member does not answer; it may be suspended';
@@ -33,6 +31,7 @@ class LocalLink implements Link {
   readonly clock = new SystemClock();
   obstacle = NOT_RUNNING;
   isOver = false;
+  readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
   #dialing: Promise<void> | null = null;
 
@@ -46,13 +45,11 @@ class LocalLink implements Link {
    * Also resolves at once if no member is listening, just as a refused connection fails at once.
    */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const deadline = this.clock.now() + timeoutMs;
     if (this.#connection === null) {
       await (this.#dialing ??= this.#dial().finally(() => (this.#dialing = null)));
     }
-    while (this.#connection && !isDone() && !signal?.aborted && this.clock.now() < deadline) {
-      await this.clock.sleep(POLL_MS, signal);
-    }
+    const isOver = () => this.#connection === null || isDone();
+    await this.#changed.waitUntil(isOver, this.clock, timeoutMs, signal);
   }
 
   close(): void {
@@ -66,11 +63,13 @@ class LocalLink implements Link {
     this.obstacle = SILENT;
     this.#connection = new MemberConnection(socket, this.clock, ({ kind }) => {
       this.obstacle = kind === 'hello' ? NOT_JOINED : 'the member is stopping';
+      this.#changed.notifyAll();
     });
     this.#connection.frames.send(NO_CALL, { kind: 'command' });
     void this.#connection.closed.then(() => {
       this.#connection = null;
       this.obstacle = NOT_RUNNING;
+      this.#changed.notifyAll();
     });
   }
 }

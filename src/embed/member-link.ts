@@ -47,10 +47,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   #isStarting = false;
   #silentIntervals = 0;
   /**
-   * Why calls are not possible. It is empty from the time the member sends a state until it
+   * Why calls are not possible. It is undefined from the time the member sends a state until it
    * disconnects or falls silent.
    */
-  #obstacle = NOT_STARTED;
+  obstacle: string | undefined = NOT_STARTED;
   #thread: MemberThread | null = null;
   #state: MemberState | null = null;
   #isClosing = false;
@@ -87,11 +87,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   get connection(): MemberConnection | null {
-    return this.#obstacle === '' && this.#connection?.acceptsCalls ? this.#connection : null;
-  }
-
-  get obstacle(): string {
-    return this.#obstacle || NOT_STARTED;
+    return !this.obstacle && this.#connection?.acceptsCalls ? this.#connection : null;
   }
 
   get isOver(): boolean {
@@ -205,7 +201,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
       case 'state':
         this.#state = notice.state;
         this.#isStarting = false;
-        this.#obstacle = '';
+        this.obstacle = undefined;
         this.emit('change');
         break;
       case 'membership':
@@ -226,7 +222,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
 
   /** Marks the member as unavailable until it sends its next state. */
   #setUnavailable(obstacle: string): void {
-    this.#obstacle = obstacle;
+    this.obstacle = obstacle;
     this.#state &&= {
       ...this.#state,
       status: { ...this.#state.status, isStopped: true, role: 'follower', leader: null },

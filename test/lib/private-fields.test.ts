@@ -8,7 +8,6 @@ import * as net from 'node:net';
 import { after, test, type TestContext } from 'node:test';
 import * as tls from 'node:tls';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
-import { createTlsSource } from '../../src/client/tls-options.js';
 import { BTree } from '../../src/lib/btree.js';
 import {
   enforceHeadersTimeout,
@@ -162,8 +161,7 @@ test('grpc-js connects with our handshake, and its message has the reason of a f
   const server = http2.createSecureServer(identityOf('server'));
   const port = await listen(t, (socket) => server.emit('connection', socket));
   const connectAs = (serverName: string) => {
-    const source = createTlsSource({ ca: authority.pem });
-    const channel = new GrpcChannel(`127.0.0.1:${port}`, { source, serverName });
+    const channel = new GrpcChannel(`127.0.0.1:${port}`, { ca: authority.pem, serverName });
     return channel.ready(TIMEOUT_MS).finally(() => channel.close());
   };
   await connectAs('localhost');

@@ -1,6 +1,5 @@
 import { unlessAborted } from '../../client/errors.js';
-import { is } from '../../lib/options.js';
-import { checkArgument, checkCall } from '../arguments.js';
+import { checkCall } from '../arguments.js';
 import { type Codec, text } from '../codecs.js';
 import type { Context } from '../context.js';
 import { KeyStore } from '../kv.js';
@@ -54,8 +53,7 @@ export class Counter {
    *   sum is not a safe integer; `COORDINATION_TIMEOUT` if earlier calls use up `timeoutMs`
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
-    checkArgument('the amount of add', amount, is.integer);
-    checkCall('add', {}, call);
+    checkCall('add', { amount }, call);
     // Run additions one at a time. Only one of n concurrent swaps succeeds, so running them
     // concurrently would take n² requests.
     const { additions, prefix } = this.#store.context;

@@ -1,7 +1,7 @@
 import { opPut } from '../../client/messages.js';
 import { asError } from '../../lib/errors.js';
 import { is, type Rules } from '../../lib/options.js';
-import { checkArgument, checkCall } from '../arguments.js';
+import { checkCall } from '../arguments.js';
 import { type Context, iterate, run, untilClosed } from '../context.js';
 import { leaseLost } from '../errors.js';
 import type { Call, Cancellable } from '../types.js';
@@ -104,8 +104,7 @@ export class LeaderTerm {
    * @throws {@link CoordinationError} `COORDINATION_LEASE_LOST` if the term is over
    */
   async proclaim(value: string, call: Call = {}): Promise<void> {
-    checkArgument('the value of proclaim', value, is.string);
-    checkCall('proclaim', {}, call);
+    checkCall('proclaim', { value }, call);
     this.throwIfLost();
     const { key, token, lease } = this.#lock;
     const txn = ifCreatedAt(key, token, opPut(key, value, { lease: lease.leaseId }));

@@ -24,6 +24,7 @@ import {
   type Step,
 } from './job-policy.js';
 import {
+  type Cursor,
   deleteAll,
   jobKeys,
   type JobKeys,
@@ -32,6 +33,7 @@ import {
   putRecord,
   readFailed,
   readState,
+  type Stored,
   tickKey,
 } from './job-state.js';
 import { untilEvent } from './watch.js';
@@ -229,7 +231,7 @@ export class JobRunner extends Participant {
   }
 
   /** The latest time that this replica has seen in the cursor. */
-  #reached({ createRevision, time }: NonNullable<JobState['cursor']>): number {
+  #reached({ createRevision, time }: Stored<Cursor>): number {
     const last = this.#lastCursor;
     return last?.createRevision === createRevision ? Math.max(last.time, time) : time;
   }

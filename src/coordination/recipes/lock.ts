@@ -3,7 +3,7 @@ import type { Bytes, KeyValue } from '../../client/types.js';
 import { lockAcquiredChannel, lockEndedChannel, type LockMessage } from '../../lib/diagnostics.js';
 import { onAbort, onAnyAbort } from '../../lib/on-abort.js';
 import { is, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkCall } from '../arguments.js';
+import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, runUntil, untilClosed } from '../context.js';
 import { CoordinationError, hasCode, leaseLost } from '../errors.js';
 import { Lease } from '../lease.js';
@@ -237,8 +237,7 @@ export class Semaphore {
     private readonly name: string,
     private readonly permits: number,
   ) {
-    checkCall('semaphore', { name });
-    checkArgument('the permits of semaphore', permits, is.integerFrom(1));
+    checkCall('semaphore', { name, permits });
   }
 
   /** Acquires one of the permits, like {@link Coordinator.lock}. */

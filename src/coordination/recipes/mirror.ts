@@ -2,7 +2,7 @@ import type { KeyValue, Watcher, WatchResponse } from '../../client/types.js';
 import { backoffMs } from '../../lib/backoff.js';
 import { Condition } from '../../lib/condition.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { CALL, checkArgument, checkCall } from '../arguments.js';
+import { CALL, checkCall } from '../arguments.js';
 import { type Context, type Operation, run, runUntil } from '../context.js';
 import { closed, CoordinationError, timedOut } from '../errors.js';
 import type { Call, Entry, Key } from '../types.js';
@@ -215,8 +215,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
 
   /** Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT. */
   async waitFor(revision: number, call: Call = {}): Promise<void> {
-    checkArgument('the revision of waitFor', revision, is.integerFrom(0));
-    checkCall('waitFor', {}, call);
+    checkCall('waitFor', { revision }, call);
     const { timeoutMs = this.#context.defaultTimeoutMs } = call;
     const { clock } = this.#context;
     const isReached = () => this.#incoming === null && this.#revision >= revision;
@@ -268,7 +267,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   /** Checks freshness periodically, because a silent watch looks the same as a lost connection. */
   async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
     const { clock } = this.#context;
-    const { signal } = this.#over;
+    const { signal } = this;
     const intervalMs = this.#staleAfterMs / CHECKS_PER_PERIOD;
     let wasStale = false;
     const report = (): void => {

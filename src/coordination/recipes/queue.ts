@@ -3,10 +3,10 @@ import { opDelete } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { checkCall, checkOptions } from '../arguments.js';
-import type { Codec } from '../codecs.js';
-import { type Context, type Operation, run, untilClosed } from '../context.js';
+import { type Context, type Operation, run } from '../context.js';
+import type { KeyStore } from '../kv.js';
 import type { Call } from '../types.js';
-import { decodeValue, encodeValue, ifCreatedAt } from '../values.js';
+import { decodeValue, ifCreatedAt } from '../values.js';
 import { readOldest } from './own-keys.js';
 import { newKeyFilter, WAIT, Wait, type WaitOptions } from './watch.js';
 
@@ -29,7 +29,7 @@ export class Queue<out T, in Input = T> {
   /** @internal */
   constructor(
     private readonly context: Context,
-    private readonly codec: Codec<T, Input>,
+    private readonly store: KeyStore<T, Input>,
     private readonly name: string,
   ) {
     checkCall('queue', { name });
@@ -38,15 +38,12 @@ export class Queue<out T, in Input = T> {
   /** Appends an item. After an error with `maybeApplied`, it may be in the queue. */
   async add(item: Input, call: Call = {}): Promise<void> {
     checkCall('add', {}, call);
-    const { client, random } = this.context;
+    const { random } = this.context;
     const id = (BigInt(random.below(2 ** 32)) << 32n) | BigInt(random.below(2 ** 32));
     const key = `${this.name}/${formatPaddedId(id)}`;
-    const value = encodeValue(key, item, this.codec);
     // Do not retry if the outcome is unknown, because the item may already have been taken and
     // would be delivered twice.
-    await run(untilClosed(this.context), call, ({ request }) =>
-      client.put(key, value, {}, request),
-    );
+    await this.store.put(key, item, call);
   }
 
   /**
@@ -69,7 +66,7 @@ export class Queue<out T, in Input = T> {
         if (kvs.length === 0) return { nothingAt: revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.
-          const found = decodeValue(item, this.codec);
+          const found = decodeValue(item, this.store.codec);
           if (await this.#tryToTake(item, operation, options.timeoutMs)) return { found };
         }
         // Other clients took all of these. There may be more items.
@@ -91,7 +88,7 @@ export class Queue<out T, in Input = T> {
     for (;;) {
       taking.signal.throwIfAborted();
       try {
-        return (await run(untilClosed(this.context), { timeoutMs }, send)).succeeded;
+        return (await run(this.store.context, { timeoutMs }, send)).succeeded;
       } catch (thrown) {
         if (!(thrown instanceof ClientError) || !thrown.retryable || taking.leftMs <= 0) {
           throw thrown;
