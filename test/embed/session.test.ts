@@ -194,7 +194,7 @@ test('a stopping member reads the whole backlog of a node, and so sees that it i
   for (let id = 1; id <= 200; id++) frames.send(id, call('stream'));
   frames.send(NO_CALL, { kind: 'closing' });
   while (handled === 0) await turn();
-  await session.untilRead();
+  await session.frames.untilRead();
   assert.equal(session.phase, 'closing');
 });
 

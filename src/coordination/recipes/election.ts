@@ -138,14 +138,14 @@ export function leader(
     /** The revision of the last yielded value, or undefined if there was no leader. */
     let yielded: number | undefined = 0;
     for (;;) {
-      const { kvs, revision } = await readOldest(context.client, candidates, 1, operation.request);
+      const { header, kvs } = await readOldest(context.client, candidates, 1, operation.request);
       const [first] = kvs;
       if (yielded !== first?.modRevision) {
         yield first && { value: first.value.toString(), token: first.createRevision };
       }
       yielded = first?.modRevision;
       // The next candidate leads when the key of the leader is deleted.
-      await untilEvent(operation, revision + 1, first ? { key: first.key } : newCandidate);
+      await untilEvent(operation, header.revision + 1, first ? { key: first.key } : newCandidate);
     }
   });
 }

@@ -1,7 +1,7 @@
 import type { Client } from '../../client/client.js';
 import { hasReason, ignoreReason } from '../../client/errors.js';
 import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
-import type { Bytes, CallOptions, KeyValue } from '../../client/types.js';
+import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
 
 /*
  * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. Data and the
@@ -118,30 +118,40 @@ export function candidateKeys(name: string): OwnKeys {
  * Reads up to `limit` of the recipe's oldest keys, and at least one if there is any. This takes one
  * request, unless unrelated keys with the prefix are older.
  */
-export async function readOldest(client: Client, keys: OwnKeys, limit: number, call?: CallOptions) {
+export async function readOldest(
+  client: Client,
+  keys: OwnKeys,
+  limit: number,
+  call?: CallOptions,
+): Promise<GetResponse> {
   const { key, rangeEnd } = prefixRange(keys.prefix);
   const oldest = { rangeEnd, sortTarget: 'CREATE', sortOrder: 'ASCEND', limit } as const;
   const response = await client.get(key, oldest, call);
   const kvs = await ownAmong(client, keys, response.kvs, call);
-  if (kvs.length > 0 || !response.more) return { kvs, revision: response.header.revision };
+  if (kvs.length > 0 || !response.more) return { ...response, kvs };
   return scanOldest(client, keys, limit, call);
 }
 
 /** Reads all keys with the prefix in pages, and returns the `limit` oldest own keys. */
-export async function scanOldest(client: Client, keys: OwnKeys, limit: number, call?: CallOptions) {
+export async function scanOldest(
+  client: Client,
+  keys: OwnKeys,
+  limit: number,
+  call?: CallOptions,
+): Promise<GetResponse> {
   const { key, rangeEnd } = prefixRange(keys.prefix);
   for (;;) {
-    let revision = 0;
+    // Only the header of the first page has the revision at which all pages are read.
+    let first: GetResponse | undefined;
     let kvs: KeyValue[] = [];
     try {
       for await (const page of pagesOf(client, key, { rangeEnd }, call)) {
-        // Only the header of the first page has the revision at which all pages are read.
-        revision ||= page.header.revision;
+        first ??= page;
         kvs = [...kvs, ...(await ownAmong(client, keys, page.kvs, call))]
           .sort(oldestFirst)
           .slice(0, limit);
       }
-      return { kvs, revision };
+      return { ...(first as GetResponse), kvs };
     } catch (thrown) {
       if (!hasReason(thrown, 'COMPACTED')) throw thrown;
     }

@@ -57,13 +57,13 @@ export class Queue<out T, in Input = T> {
     const wait = new Wait(context, options, `no item arrived in queue ${name}`);
     return wait.untilFound<T>(newKeyFilter(items), async (operation) => {
       for (;;) {
-        const { kvs, revision } = await readOldest(
+        const { header, kvs } = await readOldest(
           context.client,
           items,
           READ_ITEMS,
           operation.request,
         );
-        if (kvs.length === 0) return { nothingAt: revision };
+        if (kvs.length === 0) return { nothingAt: header.revision };
         for (const item of kvs) {
           // Decode first, so that an unreadable item stays in the queue.
           const found = decodeValue(item, this.store.codec);
