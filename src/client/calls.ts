@@ -278,8 +278,9 @@ async function sendOnStream(
 ): Promise<Buffer> {
   let response: Buffer | undefined;
   await exchange(channel, call, request, (message) => (response ??= message));
-  if (response === undefined)
+  if (response === undefined) {
     throw new ChannelError(Status.UNAVAILABLE, 'the server ended the stream');
+  }
   return response;
 }
 

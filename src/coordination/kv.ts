@@ -1,5 +1,5 @@
 import { ClientError } from '../client/errors.js';
-import { rangeResult, opGet, opPut } from '../client/messages.js';
+import { opGet, opPut, rangeResult } from '../client/messages.js';
 import { pagesOf } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { is, type Rules } from '../lib/options.js';

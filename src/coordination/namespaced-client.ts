@@ -20,7 +20,9 @@ interface Range {
   readonly rangeEnd?: string | undefined;
 }
 
-/** The fields of KV responses that contain keys. A coordinator asks for `prevKv` only in watches. */
+/**
+ * The fields of KV responses that contain keys. A coordinator asks for `prevKv` only in watches.
+ */
 interface WithKeys {
   readonly header?: unknown;
   readonly kvs?: readonly KeyValue[];

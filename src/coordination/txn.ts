@@ -1,4 +1,4 @@
-import { compare, rangeResult, opDelete, opGet, opPut, type Relation } from '../client/messages.js';
+import { compare, opDelete, opGet, opPut, rangeResult, type Relation } from '../client/messages.js';
 import type { Txn } from '../client/types.js';
 import { is, type Rule, type Rules } from '../lib/options.js';
 import { checkCall, checkOptions, KEY_OR_PREFIX } from './arguments.js';
@@ -7,7 +7,7 @@ import { badArgument, CoordinationError } from './errors.js';
 import type { KeyStore } from './kv.js';
 import { LEASE, type Lease, requireLeaseId, rethrowAsLost } from './lease.js';
 import type { Call, Entry, Key, Prefix } from './types.js';
-import { type Encoder, encodeValue, toRange, toEntry } from './values.js';
+import { type Encoder, encodeValue, toEntry, toRange } from './values.js';
 
 /**
  * Comparisons and operations that the cluster executes atomically. It is plain data: `then` is an
@@ -157,8 +157,9 @@ export async function txn<T, Input>(
 /** @throws CoordinationError COORDINATION_BAD_ARGUMENT unless `part` has exactly one form */
 function checkForm(what: string, part: unknown, forms: Forms): void {
   const name = Object.keys(forms).find((form) => form in Object(part));
-  if (name === undefined)
+  if (name === undefined) {
     throw badArgument(`${what} needs one of ${Object.keys(forms).join(', ')}`);
+  }
   checkCall(`${what} with ${name}`, {}, part, forms[name]);
 }
 

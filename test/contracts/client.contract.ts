@@ -5,11 +5,11 @@ import { ClientError, type ClientErrorCode } from '../../src/client/errors.js';
 import {
   compare,
   keyOf,
-  rangeResult,
   opDelete,
   opGet,
   opPut,
   opTxn,
+  rangeResult,
 } from '../../src/client/messages.js';
 import { prefixEnd } from '../../src/client/ranges.js';
 import type { KeyValueEvent, Watcher, WatchResponse } from '../../src/client/types.js';

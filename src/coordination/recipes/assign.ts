@@ -260,8 +260,9 @@ class ItemOwner {
   #loseAll(err: unknown): void {
     const { context, name: assignment } = this.runner;
     const items = this.#activeItems().length;
-    if (items > 0)
+    if (items > 0) {
       context.logger.warn({ assignment, items, err }, 'lost all items of this replica');
+    }
     for (const owned of this.#owned.values()) owned.lose(err);
     this.wake();
   }

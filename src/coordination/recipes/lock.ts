@@ -16,10 +16,10 @@ import {
   endsLikeMode,
   isOwn,
   namesLease,
-  PLAIN_LOCK_VALUE,
-  READ_WRITE_LOCK_VALUE,
   ownAmong,
   type OwnKeys,
+  PLAIN_LOCK_VALUE,
+  READ_WRITE_LOCK_VALUE,
   readOldest,
   scanOldest,
 } from './own-keys.js';
@@ -129,8 +129,9 @@ export class Lock implements AsyncDisposable {
       this.#watchKey(operation, position.revision),
     ).catch((thrown: unknown) => {
       // When the coordinator is closed, it revokes the lease.
-      if (!closing.ended.aborted)
+      if (!closing.ended.aborted) {
         lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
+      }
     });
   }
 

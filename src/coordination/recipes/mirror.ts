@@ -163,7 +163,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#content.entries.size;
   }
 
-  /** The value of a key. Keys include the prefix of `mirror`, but not the prefix of the namespace. */
+  /**
+   * The value of a key. Keys include the prefix of `mirror`, but not the prefix of the namespace.
+   */
   get(key: string): T | undefined {
     return this.#content.entries.get(key)?.value;
   }

@@ -1,5 +1,5 @@
 import { ignoreReason } from '../../client/errors.js';
-import { rangeResult, opGet, opPut } from '../../client/messages.js';
+import { opGet, opPut, rangeResult } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';

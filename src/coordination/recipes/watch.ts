@@ -191,9 +191,9 @@ export function newKeyFilter(keys: OwnKeys): EventFilter {
 }
 
 /**
- * Waits for an event from `startRevision` on. Returns false if that revision was compacted or `wake`
- * fired, in which case the caller must read the keys again. Rejects with the operation's abort
- * reason or with CLIENT_REJECTED.
+ * Waits for an event from `startRevision` on. Returns false if that revision was compacted or
+ * `wake` fired, in which case the caller must read the keys again. Rejects with the operation's
+ * abort reason or with CLIENT_REJECTED.
  */
 export async function untilEvent(
   { context, signal }: Operation,

@@ -1,8 +1,8 @@
 import { backoffMs } from '../../lib/backoff.js';
 import { asError } from '../../lib/errors.js';
 import { onAbort } from '../../lib/on-abort.js';
-import { badArgument, closed, CoordinationError } from '../errors.js';
 import { type Context, Operation, runUntil, setTimer, type Task, untilClosed } from '../context.js';
+import { badArgument, closed, CoordinationError } from '../errors.js';
 import { Lease } from '../lease.js';
 import { RESERVED } from './own-keys.js';
 
