@@ -25,8 +25,7 @@ export interface ChannelCall {
 
 /** The client's end of a stream. */
 export interface ChannelStream {
-  /** Returns false when the send buffer is full and the caller should wait. */
-  send(message: Uint8Array): boolean;
+  send(message: Uint8Array): void;
   /** Half-closes the stream: the client sends no more messages. */
   end(): void;
   /** Cancels the stream. The listener is not called afterwards. */
@@ -60,6 +59,7 @@ export interface Channel {
   ready(timeoutMs: number, signal?: AbortSignal, maxMs?: number): Promise<void>;
   /** Rejects with ChannelError, or with ClientError if the request was not sent. */
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer>;
+  /** Throws ClientError or ChannelError if the stream cannot be opened. */
   stream(call: ChannelCall, listener: ChannelStreamListener): ChannelStream;
   /** Cancels all calls and streams. Later calls fail. */
   close(): void;

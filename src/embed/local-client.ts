@@ -1,16 +1,12 @@
 /* Lets a command reach an embedded member on this machine, which may have no client port. */
-import { readdir } from 'node:fs/promises';
-import { join } from 'node:path';
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
-import { type Link, LinkChannel } from './link-channel.js';
-import { MemberConnection } from './member-connection.js';
-import { connectPrivately, memberSocket } from './member-socket.js';
-import { temporaryDirectories } from './temporary-directory.js';
-
-/** The interval at which a call checks whether the member accepts calls. */
-const POLL_MS = 5;
+import { Condition } from '../lib/condition.js';
+import { type Link, LinkChannel, MemberConnection } from './link-channel.js';
+import { connectPrivately, hasEmbeddedMember, memberSocket } from './member-socket.js';
+import { NO_CALL } from './protocol.js';
+import { pathsIn, temporaryDirectories } from './temporary-directory.js';
 
 const NOT_RUNNING = 'no application of this user runs a member there';
 const SILENT = 'the process that runs the member does not answer; it may be suspended';
@@ -21,9 +17,10 @@ const NOT_JOINED =
 /** Creates a client with all permissions for the member in `dataDir`. */
 export function localClient(dataDir: string, options: ClusterClientOptions): ClusterClient {
   const link = new LocalLink(dataDir);
-  const onClosed = () => link.close();
-  const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock, onClosed });
-  return new ClusterClient([channel], options);
+  const channel = new LinkChannel(link, { endpoint: dataDir, clock: link.clock });
+  const client = new ClusterClient([channel], options);
+  client.closed.addEventListener('abort', () => link.close());
+  return client;
 }
 
 /**
@@ -34,6 +31,7 @@ class LocalLink implements Link {
   readonly clock = new SystemClock();
   obstacle = NOT_RUNNING;
   isOver = false;
+  readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
   #dialing: Promise<void> | null = null;
 
@@ -47,13 +45,11 @@ class LocalLink implements Link {
    * Also resolves at once if no member is listening, just as a refused connection fails at once.
    */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
-    const deadline = this.clock.now() + timeoutMs;
     if (this.#connection === null) {
       await (this.#dialing ??= this.#dial().finally(() => (this.#dialing = null)));
     }
-    while (this.#connection && !isDone() && !signal?.aborted && this.clock.now() < deadline) {
-      await this.clock.sleep(POLL_MS, signal);
-    }
+    const isOver = () => this.#connection === null || isDone();
+    await this.#changed.waitUntil(isOver, this.clock, timeoutMs, signal);
   }
 
   close(): void {
@@ -67,20 +63,15 @@ class LocalLink implements Link {
     this.obstacle = SILENT;
     this.#connection = new MemberConnection(socket, this.clock, ({ kind }) => {
       this.obstacle = kind === 'hello' ? NOT_JOINED : 'the member is stopping';
+      this.#changed.notifyAll();
     });
-    this.#connection.announceCommand();
+    this.#connection.frames.send(NO_CALL, { kind: 'command' });
     void this.#connection.closed.then(() => {
       this.#connection = null;
       this.obstacle = NOT_RUNNING;
+      this.#changed.notifyAll();
     });
   }
-}
-
-/** Whether an application of this user runs a member in `dataDir`. */
-export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
-  const socket = await connectPrivately(memberSocket(dataDir));
-  socket?.destroy();
-  return socket !== null;
 }
 
 /**
@@ -90,9 +81,7 @@ export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
 export async function findTemporaryMember(): Promise<string> {
   const parent = temporaryDirectories();
   const running: string[] = [];
-  for (const name of await readdir(parent).catch(() => [])) {
-    if (await hasEmbeddedMember(join(parent, name))) running.push(join(parent, name));
-  }
+  for (const path of pathsIn(parent)) if (await hasEmbeddedMember(path)) running.push(path);
   if (running.length === 1) return running[0] as string;
   throw new ConfigError(
     running.length === 0

@@ -17,7 +17,7 @@ import {
   type NodeHead,
 } from '../../src/embed/protocol.js';
 import { NodeServer } from '../../src/embed/thread/node-server.js';
-import { Session } from '../../src/embed/thread/session.js';
+import { NodeSession } from '../../src/embed/thread/session.js';
 import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { ServerStream, StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
@@ -45,7 +45,7 @@ async function connected(unary: UnaryHandler, stream: StreamHandler, budget = ne
   const { nodeSocket, memberSocket } = await socketPair();
   const table = { unary: new Map([['/a', unary]]), streams: new Map([['/a', stream]]) };
   const services = new LocalServices([table], MIB, silentLogger);
-  const session = new Session(memberSocket, {
+  const session = new NodeSession(memberSocket, {
     clock,
     services: () => services,
     budget: () => budget,
@@ -152,7 +152,7 @@ test('each process is a connection of the memory budget, and only the largest is
   greedy.frames.send(1, call('stream'));
   for (let count = 0; count < 2; count++) greedy.frames.send(1, null);
   await until('a stream ends', () => greedy.received.length > 0);
-  assert.match(JSON.stringify(greedy.received[0]?.head), /memory for clients is short/);
+  assert.match(JSON.stringify(greedy.received[0]?.head), /memory budget for clients is exhausted/);
   assert.deepEqual([cancelled, modest.received], [1, []]);
   greedy.frames.send(2, call('unary'), Buffer.from('again'));
   await until('the evicted process is served again', () => greedy.received[1]?.head === null);
@@ -194,7 +194,7 @@ test('a stopping member reads the whole backlog of a node, and so sees that it i
   for (let id = 1; id <= 200; id++) frames.send(id, call('stream'));
   frames.send(NO_CALL, { kind: 'closing' });
   while (handled === 0) await turn();
-  await session.untilRead();
+  await session.frames.untilRead();
   assert.equal(session.phase, 'closing');
 });
 

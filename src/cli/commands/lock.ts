@@ -2,7 +2,7 @@ import type { ChildProcess } from 'node:child_process';
 import { isatty } from 'node:tty';
 import type { ClusterClient } from '../../client/cluster-client.js';
 import type { Coordinator } from '../../coordination/index.js';
-import { candidatesOf, readOldest } from '../../coordination/recipes/own-keys.js';
+import { candidateKeys, readOldest } from '../../coordination/recipes/own-keys.js';
 import { asError, RaftkvError } from '../../lib/errors.js';
 import { IS_WINDOWS } from '../../lib/files.js';
 import { silentLogger } from '../../lib/logger.js';
@@ -52,7 +52,7 @@ async function withCoordinator<T>(
 
 /** Prints the key of the owner of a lock, or of the leader. Returns false if stdout is closed. */
 async function printOwner(client: ClusterClient, name: string, globals: Globals): Promise<boolean> {
-  const response = await readOldest(client, candidatesOf(name), 1);
+  const response = await readOldest(client, candidateKeys(name), 1);
   return writeResponse(globals, KVService.Range, response, keyLines(response.kvs, globals));
 }
 

@@ -1,19 +1,28 @@
 import { isDate } from 'node:util/types';
 import { asError } from '../../lib/errors.js';
 import { groupBy } from '../../lib/group-by.js';
+import { is, rule, type Rules } from '../../lib/options.js';
 import { dateOf } from '../../lib/this-process.js';
 import { badArgument, CoordinationError } from '../errors.js';
 import {
   type Cursor,
+  formatTime,
   type JobState,
   predatesRestore,
   type Reading,
   type Stored,
-  type TickRecord,
 } from './job-state.js';
 
 /* The policy of a job: what a replica does next. All times are milliseconds since 1970. */
 
+const DEFAULT_MAX_ATTEMPTS = 5;
+const DEFAULT_BACKOFF_MS = 10_000;
+const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
+const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
+/** A shorter window would skip ticks while the cluster elects a leader. */
+const MIN_CATCH_UP_WINDOW_MS = 10_000;
+/** Limited because each replica reads the keys of all running ticks after each change. */
+const MAX_CONCURRENCY = 100;
 /**
  * The cursor and the clock readings are written at least this often, so that a changed schedule
  * starts from a recent time.
@@ -21,6 +30,8 @@ import {
 const CHECKPOINT_MS = 10 * 60_000;
 /** The maximum number of failed ticks that a job keeps. They must fit into one transaction. */
 export const MAX_FAILED_TICKS = 100;
+export const NO_RESULT = 'its process ended or lost its lease';
+const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
 
 /**
  * Returns the first tick that is later than `after`, or null if there is none. All replicas must
@@ -28,49 +39,122 @@ export const MAX_FAILED_TICKS = 100;
  */
 export type Schedule = (after: Date) => Date | null;
 
-export interface Policy {
-  readonly schedule: Schedule;
-  readonly overlap: 'queue' | 'latest';
-  readonly concurrency: number;
-  readonly maxAttempts: number;
-  readonly catchUpWindowMs: number;
+/** The options of {@link Coordinator.job}. All replicas should use the same options. */
+export interface JobOptions {
+  /**
+   * What happens to ticks that are due while earlier ones run, or while no replica runs. `queue`
+   * runs all of them, the oldest first. `latest` runs only the newest. Default: `queue`.
+   */
+  readonly overlap?: 'queue' | 'latest' | undefined;
+  /** How many ticks can run at once on all replicas together, at most 100. Default: 1. */
+  readonly concurrency?: number | undefined;
+  /** A tick is given up after this number of attempts. A crash counts as one. Default: 5. */
+  readonly maxAttempts?: number | undefined;
+  /**
+   * The backoff after the first failed attempt, in milliseconds. It doubles with each further
+   * failure, up to 10 minutes. A value above 10 minutes is used unchanged. Default: 10,000.
+   */
+  readonly backoffMs?: number | undefined;
+  /**
+   * How long one attempt can run, in milliseconds. Then its signal fires with
+   * `COORDINATION_TIMEOUT`. Default: one hour.
+   */
+  readonly timeoutMs?: number | undefined;
+  /**
+   * A tick that could not begin within this time is skipped, in milliseconds. At least 10,000.
+   * Default: 48 hours.
+   */
+  readonly catchUpWindowMs?: number | undefined;
+  /**
+   * How long other replicas wait after the replica that runs a tick has died, in milliseconds.
+   * Default: 10,000.
+   */
+  readonly ttlMs?: number | undefined;
+  /**
+   * Receives the same errors as the coordinator's logger:
+   * - each failed attempt on this replica;
+   * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
+   * - errors from the schedule and requests that the cluster refused, with `tick` undefined.
+   */
+  readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
+
+const atLeast = (least: number) =>
+  rule(`a number, at least ${least}`, (value) => typeof value === 'number' && value >= least);
+
+export const JOB: Rules<JobOptions> = {
+  overlap: is.oneOf('queue', 'latest'),
+  concurrency: rule(
+    `a whole number from 1 to ${MAX_CONCURRENCY}`,
+    (value) => is.integerFrom(1).accepts(value) && Number(value) <= MAX_CONCURRENCY,
+  ),
+  maxAttempts: is.integerFrom(1),
+  backoffMs: is.positive,
+  timeoutMs: atLeast(1),
+  catchUpWindowMs: atLeast(MIN_CATCH_UP_WINDOW_MS),
+  ttlMs: is.positive,
+  onError: is.function,
+};
+
+/** Fills in the defaults. */
+export function toPolicy(schedule: Schedule, options: JobOptions) {
+  return {
+    ...options,
+    schedule,
+    overlap: options.overlap ?? 'queue',
+    concurrency: options.concurrency ?? 1,
+    maxAttempts: options.maxAttempts ?? DEFAULT_MAX_ATTEMPTS,
+    backoffMs: options.backoffMs ?? DEFAULT_BACKOFF_MS,
+    timeoutMs: options.timeoutMs ?? DEFAULT_RUN_TIMEOUT_MS,
+    catchUpWindowMs: options.catchUpWindowMs ?? DEFAULT_CATCH_UP_WINDOW_MS,
+  };
+}
+
+export type Policy = Readonly<ReturnType<typeof toPolicy>>;
 
 type Position = Omit<Cursor, 'clusterId'>;
 
 /** One decision, and the cursor after it. */
-export type Step = { readonly cursor: Position } & (
+export type Step = {
+  readonly cursor: Position;
+  /** Set if the step concerns one tick. */
+  readonly tick?: number;
+} & (
   | { readonly kind: 'checkpoint' }
   | { readonly kind: 'skip'; readonly first: number }
-  | { readonly kind: 'begin'; readonly tick: number; readonly attempt: number }
-  | { readonly kind: 'giveUp'; readonly tick: number; readonly record: TickRecord }
-  | { readonly kind: 'restore'; readonly ticks: readonly number[] }
+  | { readonly kind: 'begin'; readonly tick: number }
+  /** Without `tick`, it also removes all ticks that have begun. `what` describes `ticks`. */
+  | {
+      readonly kind: 'giveUp';
+      readonly ticks: number[];
+      readonly what: string;
+      readonly error: string;
+    }
 );
+
+export function describeRange(from: number, to: number): string {
+  return `the ticks from ${formatTime(from)} to ${formatTime(to)}`;
+}
 
 /**
  * Returns the first tick after `time`, or Infinity if the schedule has ended.
  * @throws CoordinationError COORDINATION_BAD_ARGUMENT if the schedule is faulty
  */
-function tickAfter(schedule: Schedule, time: number): number {
+export function tickAfter(schedule: Schedule, time: number): number {
   let tick: unknown;
   try {
     tick = schedule(dateOf(time));
   } catch (cause) {
-    const message = `the schedule has thrown: ${asError(cause).message}`;
+    const message = `the schedule threw an error: ${asError(cause).message}`;
     throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });
   }
   if (tick === null) return Infinity;
   if (isDate(tick) && tick.getTime() > time) return tick.getTime();
   const result = isDate(tick) ? tick.toJSON() : `a value of the type ${typeof tick}`;
   throw badArgument(
-    `the schedule must return a Date after ${dateOf(time).toISOString()} or null, not ${result}: ` +
+    `the schedule must return a Date after ${formatTime(time)} or null, not ${result}: ` +
       'compute the tick from the argument of the schedule, not from the current time',
   );
-}
-
-/** Whether `time` is a tick. Always false for a schedule that counts from the previous tick. */
-export function isOnSchedule(schedule: Schedule, time: number): boolean {
-  return tickAfter(schedule, time - 1) === time;
 }
 
 /** The first tick that has not begun. */
@@ -107,7 +191,7 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
 
 /** Groups the clock readings by host. A restarted replica has two until its old lease expires. */
 export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
-  return [...groupBy([...clocks.values()], ({ host }) => host).values()];
+  return [...groupBy(clocks.values(), ({ host }) => host).values()];
 }
 
 /**
@@ -123,7 +207,7 @@ export function agreedTime(state: JobState, now: number): number | undefined {
 }
 
 function reachedByMost(times: readonly number[]): number {
-  return [...times].sort((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
+  return times.toSorted((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
 }
 
 /** When this replica must publish its clock again: at each tick, and for each checkpoint. */
@@ -140,33 +224,47 @@ export function clockDueAt(schedule: Schedule, state: JobState, self: string, no
 }
 
 /** Returns the step that gives up all ticks that may have run in history lost by a restore. */
-export function restoreStep({ schedule }: Policy, state: JobState, from: Position, time: number) {
+export function restoreStep(
+  { schedule }: Policy,
+  state: JobState,
+  from: Position,
+  time: number,
+): Step {
   const due = dueTicks(schedule, from, time, MAX_FAILED_TICKS);
   const ticks = [...new Set([...state.ticks.keys(), ...due])].slice(0, MAX_FAILED_TICKS);
   const cursor = { time, lastTick: due.at(-1) ?? from.lastTick };
-  return { kind: 'restore', ticks, cursor } satisfies Step;
+  let what = describeRange(ticks[0] ?? time, time);
+  if (ticks.length === MAX_FAILED_TICKS) {
+    what += `, of which status() lists only the first ${MAX_FAILED_TICKS}`;
+  }
+  return { kind: 'giveUp', ticks, what, error: RESTORED, cursor };
 }
 
 /**
  * @param time the agreed time
- * @param isPausing whether a tick must still wait after its last attempt
+ * @param isBackingOff whether a tick must still wait after its last attempt
  * @returns null if there is nothing to do
  */
 export function nextStep(
   policy: Policy,
   { cursor, ticks, runs }: JobState,
   time: number,
-  isPausing: (tick: number) => boolean,
+  isBackingOff: (recordRevision: number) => boolean,
 ): Step | null {
   if (cursor === undefined) return { kind: 'checkpoint', cursor: { time, lastTick: time } };
   const { schedule, concurrency } = policy;
   const hasRoom = runs.size < concurrency;
   // A tick keeps its concurrency slot between attempts, so that no later tick overtakes it.
-  for (const [tick, record] of [...ticks].slice(0, concurrency)) {
+  for (const [tick, { attempts, error = NO_RESULT, modRevision }] of [...ticks].slice(
+    0,
+    concurrency,
+  )) {
     if (runs.has(tick)) continue;
-    if (record.attempts >= policy.maxAttempts) return { kind: 'giveUp', tick, record, cursor };
-    const attempt = record.attempts + 1;
-    if (hasRoom && !isPausing(tick)) return { kind: 'begin', tick, attempt, cursor };
+    if (attempts >= policy.maxAttempts) {
+      const what = `tick ${formatTime(tick)} after attempt ${attempts}`;
+      return { kind: 'giveUp', tick, ticks: [tick], what, error, cursor };
+    }
+    if (hasRoom && !isBackingOff(modRevision)) return { kind: 'begin', tick, cursor };
   }
 
   const first = nextTick(schedule, cursor);
@@ -178,5 +276,5 @@ export function nextStep(
   const tick = policy.overlap === 'latest' ? latestTick(schedule, first, time) : first;
   const windowStart = time - policy.catchUpWindowMs;
   if (tick <= windowStart) return { kind: 'skip', first, cursor: { ...cursor, time: windowStart } };
-  return { kind: 'begin', tick, attempt: 1, cursor: { time: tick, lastTick: tick } };
+  return { kind: 'begin', tick, cursor: { time: tick, lastTick: tick } };
 }
