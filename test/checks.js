@@ -1,5 +1,5 @@
 // `npm run lint` runs all checks, and `npm run lint -- types format` some of them.
-import { spawn } from 'node:child_process';
+import { exec } from 'node:child_process';
 import console from 'node:console';
 import process from 'node:process';
 
@@ -10,25 +10,13 @@ const STAGES = [
   { code: 'eslint .' },
 ];
 
-function run(command) {
+function check([name, command]) {
   return new Promise((resolve) => {
-    const child = spawn(command, {
-      shell: true,
-      stdio: ['ignore', 'pipe', 'pipe'],
+    exec(command, { maxBuffer: Infinity }, (error, stdout, stderr) => {
+      console.log(`${name}: ${error ? 'FAILED' : 'passed'}\n${stdout}${stderr}`);
+      resolve(!error);
     });
-    let output = '';
-    for (const stream of [child.stdout, child.stderr]) {
-      stream.on('data', (chunk) => (output += String(chunk)));
-    }
-    child.once('error', (error) => resolve({ output: error.message, hasPassed: false }));
-    child.once('close', (code) => resolve({ output, hasPassed: code === 0 }));
   });
-}
-
-async function check([name, command]) {
-  const { output, hasPassed } = await run(command);
-  console.log(`${name}: ${hasPassed ? 'passed' : 'FAILED'}\n${output}`);
-  return hasPassed;
 }
 
 const known = STAGES.flatMap((stage) => Object.keys(stage));

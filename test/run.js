@@ -42,7 +42,6 @@ const NIGHTLY = [
   'simulation/self-managed/mutations.slow.test.ts',
   'simulation/self-managed/mistakes.slow.test.ts',
   'names',
-  'coordination/remote.slow.test.ts',
   'cluster/majority.slow.test.ts',
   'cluster/damaged-log.slow.test.ts',
   'cluster/copied-directory.slow.test.ts',
@@ -50,7 +49,6 @@ const NIGHTLY = [
   'bench',
   'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
-  'embed/coordinator-contract.slow.test.ts',
 ];
 /** These begin first, so that no long process runs alone at the end. */
 const LONGEST = [

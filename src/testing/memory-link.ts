@@ -1,16 +1,19 @@
 import { EventEmitter } from 'node:events';
 import { MemoryBudget } from '../admission/memory-budget.js';
 import type { TurnScheduler } from '../admission/turn-scheduler.js';
-import type { LocalServices } from '../api/local-services.js';
+import { LocalServices } from '../api/local-services.js';
+import { type ClientServiceOptions, clientServices } from '../api/services.js';
 import type { ByteSocket } from '../embed/frames.js';
 import type { Link } from '../embed/link-channel.js';
 import { MemberConnection } from '../embed/member-connection.js';
 import { Session } from '../embed/thread/session.js';
 import type { Clock } from '../lib/clock.js';
+import { silentLogger } from '../lib/logger.js';
+import type { Member } from '../member/member.js';
 
 /**
- * Connects channels to a member as the link of an embedded node does, but in memory. Only `clock`
- * decides when a frame arrives.
+ * Connects channels to a member as the link of an embedded node does, but in memory. Only the clock
+ * of the receiver decides when a frame arrives.
  */
 export class MemoryLink implements Link {
   connection: MemberConnection | null = null;
@@ -18,13 +21,20 @@ export class MemoryLink implements Link {
 
   constructor(private readonly clock: Clock) {}
 
-  connect(services: LocalServices, scheduler: TurnScheduler): void {
-    const { clock } = this;
+  /** @param clock the clock of the member's end of the link */
+  connect(services: LocalServices, scheduler: TurnScheduler, clock = this.clock): void {
     const budget = new MemoryBudget({ scheduler });
-    const socket = new MemorySocket(clock);
+    const socket = new MemorySocket(this.clock, clock);
     // The socket's listeners keep the session alive.
     new Session(socket.peer, { clock, services: () => services, budget: () => budget });
-    this.connection = new MemberConnection(socket, clock, () => undefined);
+    this.connection = new MemberConnection(socket, this.clock, () => undefined);
+  }
+
+  /** Connects to all services of `member`. */
+  connectTo(member: Member, options: ClientServiceOptions, clock?: Clock): void {
+    const { maxRequestBytes } = member.options;
+    const { tables } = clientServices(member, silentLogger, { ...options, maxRequestBytes });
+    this.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler, clock);
   }
 
   /** Ends all open calls at once, as the end of the member's process does. */
@@ -49,10 +59,11 @@ class MemorySocket extends EventEmitter implements ByteSocket {
 
   constructor(
     private readonly clock: Clock,
+    peerClock: Clock,
     peer?: MemorySocket,
   ) {
     super();
-    this.peer = peer ?? new MemorySocket(clock, this);
+    this.peer = peer ?? new MemorySocket(peerClock, clock, this);
   }
 
   get destroyed(): boolean {
@@ -63,7 +74,7 @@ class MemorySocket extends EventEmitter implements ByteSocket {
     // Queue the bytes to keep their order, because a simulated clock runs deferred tasks in any
     // order.
     this.#unread.push(bytes);
-    this.clock.defer(() => this.peer.emit('data', this.#unread.shift()));
+    this.peer.clock.defer(() => this.peer.emit('data', this.#unread.shift()));
   }
 
   pause(): void {}

@@ -118,10 +118,7 @@ export class TestCluster implements AsyncDisposable {
     const { members = 3, seed = 1, network, trace } = options;
     checkOptions('network', network, NETWORK);
     this.#random = new SeededRandom(BigInt(seed));
-    this.#scheduler = new Scheduler({
-      random: this.#random.fork('scheduler'),
-      ...(trace && { trace }),
-    });
+    this.#scheduler = new Scheduler(this.#random.fork('scheduler'), trace);
     this.clock = new SimulationClock(this.#scheduler);
     const faults: NetworkFaults = { ...perfectNetwork, ...network };
     this.#links = new Links(members, this.#random.fork('network'), faults);
@@ -286,8 +283,7 @@ export class TestCluster implements AsyncDisposable {
   /** Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG. */
   async until(holds: () => boolean, options?: TimeLimit): Promise<void> {
     const limitMs = limitOf(options);
-    const outcome = await this.#drive(limitMs, holds);
-    if (outcome !== 'done') {
+    if (!(await this.#drive(limitMs, holds))) {
       throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
     }
   }
@@ -315,7 +311,7 @@ export class TestCluster implements AsyncDisposable {
     return this.close();
   }
 
-  async #drive(ms: number, done: () => boolean): Promise<'done' | 'limit' | 'idle'> {
+  async #drive(ms: number, done: () => boolean): Promise<boolean> {
     if (this.#isRunning) {
       throw badCall('time is passing already: await the call that lets it pass first');
     }

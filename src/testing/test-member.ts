@@ -1,5 +1,3 @@
-import { LocalServices } from '../api/local-services.js';
-import { clientServices } from '../api/services.js';
 import { silentLogger } from '../lib/logger.js';
 import { Member } from '../member/member.js';
 import type { MemberOptions } from '../member/options.js';
@@ -77,24 +75,20 @@ export class TestMember {
     };
     Member.start(options, ports).then((member) => {
       if (!machine.runs(boot)) return;
-      const { maxRequestBytes } = options;
-      const { tables } = clientServices(member, silentLogger, {
-        maxRequestBytes,
+      this.link.connectTo(member, {
         clock: ports.clock,
         random: own.fork('services'),
         unixSeconds: () => Math.floor(scheduler.nowMs / 1000),
       });
       this.member = member;
-      this.link.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler);
       network.attach(options.memberId, machine, member.peerHandler);
     }, fail);
   }
 
   /** Stops the process at once. The disk keeps all synced writes, and perhaps some others. */
   crash(): void {
-    const { machine, scheduler, network, options } = this.#parts;
+    const { machine, network, options } = this.#parts;
     machine.crash();
-    scheduler.dropBacklog(machine);
     network.attach(options.memberId, machine, null);
     this.#volume.crash('power');
     this.member = null;

@@ -1,17 +1,14 @@
 import assert from 'node:assert/strict';
 import { TurnScheduler } from '../../src/admission/turn-scheduler.js';
-import type { Backup } from '../../src/backup/format/writer.js';
 import type { Alarm, AlarmRequest } from '../../src/kv/alarms.js';
 import { AuthStore } from '../../src/kv/auth/auth-store.js';
 import { callerPermissions } from '../../src/kv/auth/caller-permissions.js';
 import type { CommandKind } from '../../src/kv/commands.js';
-import type { KeySpaceHash } from '../../src/kv/hash.js';
 import type { KvResult } from '../../src/kv/results.js';
 import {
   type AuthApi,
   type Done,
   type LeaseGranted,
-  type LeaseRenewed,
   type LeaseTimeToLive,
   type MemberApi,
   type MemberChange,
@@ -20,15 +17,17 @@ import {
   promised,
   type RequestContext,
 } from '../../src/member/api.js';
-import { LeaseLeasesResponse } from '../../src/rpc/generated/etcdserverpb.js';
-import { RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { ClusterHealth, DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
+import { LeaseLeasesResponse, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import type { ClusterHealth } from '../../src/rpc/generated/raftkv.status.js';
 import { ManualClock } from '../manual-clock.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
 export const MEMBER_ID = 0x8e9e_05c5_2164_694dn;
 
 type Outcome<T> = T | Error | 'silence';
+
+const EMPTY = Buffer.alloc(0);
+const notFaked = (): never => assert.fail('the fake member has no data');
 
 /** A fake member. It records its calls and returns results that the test has set. */
 export class FakeMember implements MemberApi {
@@ -49,8 +48,7 @@ export class FakeMember implements MemberApi {
     readonly request: Buffer;
   }[] = [];
   readonly transfers: (bigint | undefined)[] = [];
-  kvOutcome: Outcome<KvResult> = { revision: 42, body: Buffer.alloc(0) };
-  hashOutcome: Outcome<KeySpaceHash> = { hash: 0xffff_fffe, compactRevision: -1, revision: 41 };
+  kvOutcome: Outcome<KvResult> = { revision: 42, body: EMPTY };
   readOutcome: Outcome<null> = null;
   transferOutcome: Error | null = null;
   records: readonly MemberRecord[] = [];
@@ -58,7 +56,7 @@ export class FakeMember implements MemberApi {
   timeToLiveOutcome: Outcome<LeaseTimeToLive> = {
     ttlSeconds: -1,
     grantedTtlSeconds: 0,
-    keys: Buffer.alloc(0),
+    keys: EMPTY,
     revision: 41,
   };
   leaseIds: readonly bigint[] = [];
@@ -123,39 +121,40 @@ export class FakeMember implements MemberApi {
     for (const listener of this.#authListeners) listener();
   }
 
-  propose(
-    kind: CommandKind,
-    request: Uint8Array,
-    _call: RequestContext,
-    done: Done<KvResult>,
-  ): void {
+  #record(method: string, request: Uint8Array = EMPTY): void {
+    this.asked.push({ method, request: Buffer.from(request) });
+  }
+
+  propose(kind: CommandKind, request: Uint8Array, _call: RequestContext, done: Done<KvResult>) {
     this.asked.push({ method: 'propose', kind, request: Buffer.from(request) });
     settle(this.kvOutcome, done);
   }
 
-  range(request: RangeRequest, _call: RequestContext, done: Done<KvResult>): void {
-    this.asked.push({ method: 'range', request: RangeRequest.encode(request) });
+  range(request: RangeRequest, _call: RequestContext, done: Done<KvResult>) {
+    this.#record('range', RangeRequest.encode(request));
     settle(this.kvOutcome, done);
   }
 
-  rangePart(): Promise<never> {
-    return Promise.reject(new Error('the fake member has no keys'));
-  }
-
-  txn(_decoded: unknown, request: Uint8Array, _call: RequestContext, done: Done<KvResult>): void {
-    this.asked.push({ method: 'txn', request: Buffer.from(request) });
+  txn(_decoded: unknown, request: Uint8Array, _call: RequestContext, done: Done<KvResult>) {
+    this.#record('txn', request);
     settle(this.kvOutcome, done);
   }
 
-  compact(request: Uint8Array): Promise<KvResult> {
-    this.asked.push({ method: 'compact', request: Buffer.from(request) });
+  compact(request: Uint8Array) {
+    this.#record('compact', request);
     return settled(this.kvOutcome);
   }
 
-  hashKV(revision: number): Promise<KeySpaceHash> {
-    this.asked.push({ method: `hash at ${revision}`, request: Buffer.alloc(0) });
-    return settled(this.hashOutcome);
+  hashKV(revision: number) {
+    this.#record(`hash at ${revision}`);
+    return settled({ hash: 0xffff_fffe, compactRevision: -1, revision: 41 });
   }
+
+  rangePart: MemberApi['rangePart'] = notFaked;
+  watch: MemberApi['watch'] = notFaked;
+  planRepair: MemberApi['planRepair'] = notFaked;
+  announceRepair = notFaked;
+  stopForRepair = notFaked;
 
   /** The content of the next backups. */
   backupChunks: readonly Buffer[] = [];
@@ -165,7 +164,7 @@ export class FakeMember implements MemberApi {
 
   async requireRestoreFits(): Promise<void> {}
 
-  async openBackup(): Promise<Backup> {
+  async openBackup() {
     const chunks = [...this.backupChunks];
     return {
       revision: 1,
@@ -179,34 +178,32 @@ export class FakeMember implements MemberApi {
     await settled(this.readOutcome);
   }
 
-  leaseGrant(ttlSeconds: number, id: bigint): Promise<LeaseGranted> {
-    this.asked.push({ method: `grant ${ttlSeconds} ${id}`, request: Buffer.alloc(0) });
+  leaseGrant(ttlSeconds: number, id: bigint) {
+    this.#record(`grant ${ttlSeconds} ${id}`);
     return settled(this.grantOutcome);
   }
 
-  leaseRevoke(id: bigint): Promise<KvResult> {
-    this.asked.push({ method: `revoke ${id}`, request: Buffer.alloc(0) });
+  leaseRevoke(id: bigint) {
+    this.#record(`revoke ${id}`);
     return settled(this.kvOutcome);
   }
 
-  leaseKeepAlive(id: bigint): Promise<LeaseRenewed> {
-    this.asked.push({ method: `keepAlive ${id}`, request: Buffer.alloc(0) });
+  leaseKeepAlive(id: bigint) {
+    this.#record(`keepAlive ${id}`);
     return settled({ ttlSeconds: 60, revision: 41 });
   }
 
-  leaseTimeToLive(id: bigint, withKeys: boolean): Promise<LeaseTimeToLive> {
-    this.asked.push({ method: `timeToLive ${id} ${withKeys}`, request: Buffer.alloc(0) });
+  leaseTimeToLive(id: bigint, withKeys: boolean) {
+    this.#record(`timeToLive ${id} ${withKeys}`);
     return settled(this.timeToLiveOutcome);
   }
 
-  async leases(): Promise<KvResult> {
+  async leases() {
     return {
       revision: this.revision,
       body: LeaseLeasesResponse.encode({ leases: this.leaseIds.map((ID) => ({ ID })) }),
     };
   }
-
-  watch: MemberApi['watch'] = () => assert.fail('the fake member has no keys');
 
   status(): MemberStatus {
     return {
@@ -232,17 +229,7 @@ export class FakeMember implements MemberApi {
     return {};
   }
 
-  planRepair(): Promise<never> {
-    return Promise.reject(new Error('a fake member has no data'));
-  }
-
-  announceRepair(): Promise<never> {
-    return this.planRepair();
-  }
-
-  stopForRepair(): void {}
-
-  async describeMembers(): Promise<readonly DescribedMember[]> {
+  async describeMembers() {
     return this.records.map((record) => ({
       ...record,
       peerUrls: [],
@@ -259,7 +246,7 @@ export class FakeMember implements MemberApi {
   voterCount = 0;
   health: ClusterHealth | undefined;
 
-  async recentHealth(): Promise<ClusterHealth | undefined> {
+  async recentHealth() {
     return this.health;
   }
 

@@ -1,12 +1,11 @@
-import { type IncomingHttpHeaders, request } from 'node:http';
+import assert from 'node:assert/strict';
+import { once } from 'node:events';
+import { type IncomingMessage, request } from 'node:http';
+import { text } from 'node:stream/consumers';
 import { after } from 'node:test';
-import { Client, credentials, type ServiceError } from '@grpc/grpc-js';
+import { Client, credentials } from '@grpc/grpc-js';
 import { loadSync, type MethodDefinition, type ServiceDefinition } from '@grpc/proto-loader';
-import {
-  type ClientListenerOptions,
-  listenForClients,
-  type OpenListener,
-} from '../../src/api/http/listen.js';
+import { type ClientListenerOptions, listenForClients } from '../../src/api/http/listen.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -24,7 +23,7 @@ const definitions = loadSync(API_FILES, {
   enums: String,
 });
 
-export type AnyMethod = MethodDefinition<object, object>;
+type AnyMethod = MethodDefinition<object, object>;
 
 /** All methods of the files in proto/, by path. */
 export const protoMethods: ReadonlyMap<string, AnyMethod> = new Map(
@@ -40,14 +39,7 @@ export function atEnd(cleanup: () => unknown): void {
 }
 
 /** A server on a free port, with a fake member. */
-export interface Served {
-  readonly member: FakeMember;
-  readonly server: OpenListener;
-  readonly hostAndPort: string;
-  readonly health: ReturnType<typeof clientServices>['health'];
-}
-
-export async function serve(options: Partial<ClientListenerOptions> = {}): Promise<Served> {
+export async function serve(options: Partial<ClientListenerOptions> = {}) {
   const member = new FakeMember();
   const logger = options.logger ?? silentLogger;
   const { tables, health } = clientServices(member, logger);
@@ -68,28 +60,20 @@ export async function serve(options: Partial<ClientListenerOptions> = {}): Promi
   };
 }
 
+export type Served = Awaited<ReturnType<typeof serve>>;
+
 /** Sends an HTTP request with any Host header, which fetch does not permit. */
-export function ask(
+export async function ask(
   hostAndPort: string,
   method: string,
   path: string,
-  headers: Record<string, string> = {},
+  headers = {},
   body = '',
-): Promise<{ status: number | undefined; headers: IncomingHttpHeaders; text: string }> {
-  const [host = '', port = ''] = hostAndPort.split(':');
-  return new Promise((resolve, reject) => {
-    const sent = request(
-      { host, port, method, path, headers: { connection: 'close', ...headers } },
-      (response) => {
-        let text = '';
-        response.on('data', (part: Buffer) => (text += part.toString()));
-        response.on('end', () =>
-          resolve({ status: response.statusCode, headers: response.headers, text }),
-        );
-      },
-    );
-    sent.on('error', reject).end(body);
-  });
+) {
+  const [host, port] = hostAndPort.split(':');
+  const sent = request({ host, port, method, path, headers: { connection: 'close', ...headers } });
+  const [response] = (await once(sent.end(body), 'response')) as [IncomingMessage];
+  return { status: response.statusCode, headers: response.headers, text: await text(response) };
 }
 
 export function dial(hostAndPort: string): Client {
@@ -114,16 +98,9 @@ export function callRaw(client: Client, path: string, content: Buffer): Promise<
 
 /** Makes a unary call. Request and response are objects with the field names of the proto files. */
 export async function call(client: Client, path: string, request: object): Promise<object> {
-  const method = protoMethods.get(path);
-  if (!method) throw new Error(`${path} is not in proto/`);
+  const method = protoMethods.get(path) ?? assert.fail(`${path} is not in proto/`);
   return method.responseDeserialize(await callRaw(client, path, method.requestSerialize(request)));
 }
 
-/** A predicate for assert.rejects: checks the status and the exact text. */
-export function failsWith(code: Status, details: string): (error: unknown) => boolean {
-  return (error) => {
-    const { code: found, details: text } = error as ServiceError;
-    if (Number(found) === Number(code) && text === details) return true;
-    throw new Error(`expected status ${code} "${details}", found ${found} "${text}"`);
-  };
-}
+/** For assert.rejects: the status and the exact text. */
+export const failsWith = (code: Status, details: string) => ({ code, details });

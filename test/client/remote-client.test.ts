@@ -4,7 +4,8 @@ import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
-import { FakeMember, ok, silence } from './fake-member.js';
+import { GrpcChannel } from '../../src/client/grpc-channel.js';
+import { serve } from '../api/server.js';
 
 /* The client with a gRPC server in the same process. */
 
@@ -12,29 +13,18 @@ import { FakeMember, ok, silence } from './fake-member.js';
 const NOBODY = '127.0.0.1:1';
 
 test('sends writes to the reachable endpoints, and omits an absent range end', async (t) => {
-  const ends: unknown[] = [];
-  const note = (
-    request: Record<string, unknown>,
-    callback: (error: null, response: object) => void,
-  ): void => {
-    ends.push(request['range_end']);
-    callback(null, {});
-  };
-  const member = await FakeMember.start(t, {
-    'KV/Put': ok({}),
-    'KV/Range': note,
-    'KV/DeleteRange': note,
-  });
-  const client = new RemoteClient({ endpoints: [NOBODY, member.endpoint] });
+  const unary = t.mock.method(GrpcChannel.prototype, 'unary');
+  const client = new RemoteClient({ endpoints: [NOBODY, (await serve()).hostAndPort] });
   t.after(() => client.close());
   for (let count = 0; count < 4; count++) {
-    assert.equal((await client.put('k', 'v')).header.revision, 7);
+    assert.equal((await client.put('k', 'v')).header.revision, 42);
   }
   await client.get('k');
   await client.del('k');
   await client.get('k', { rangeEnd: 'l' });
   // etcd 3.4 treats an empty range end as no upper bound.
-  assert.deepEqual(ends, [undefined, undefined, Buffer.from('l')]);
+  const sent = unary.mock.calls.map((call) => Buffer.from(call.arguments[1]).toString('hex'));
+  assert.deepEqual(sent.slice(-3), ['0a016b', '0a016b', '0a016b12016c']);
 });
 
 test('a write whose stream the server refuses was not applied, and may be repeated', async (t) => {
@@ -75,14 +65,11 @@ test('names an error once if several endpoints have it', async (t) => {
 });
 
 test('a call without an answer ends at its timeout or with its signal', async (t) => {
-  const member = await FakeMember.start(t, {
-    'KV/Put': silence,
-    'KV/Range': silence,
-    'KV/DeleteRange': ok({}),
-  });
-  const client = new RemoteClient({ endpoints: [member.endpoint] });
+  const { member, hostAndPort } = await serve();
+  const client = new RemoteClient({ endpoints: [hostAndPort] });
   t.after(() => client.close());
   await client.del('k'); // connects, so that the length of the timeout does not matter
+  member.kvOutcome = 'silence';
   await assert.rejects(client.put('k', 'v', {}, { timeoutMs: 1 }), {
     code: 'CLIENT_TIMEOUT',
     maybeApplied: true,

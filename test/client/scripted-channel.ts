@@ -1,6 +1,5 @@
 import assert from 'node:assert/strict';
-import { fileURLToPath } from 'node:url';
-import { loadSync, type MethodDefinition } from '@grpc/proto-loader';
+import { loadSync, type ServiceDefinition } from '@grpc/proto-loader';
 import {
   type Channel,
   type ChannelCall,
@@ -11,31 +10,24 @@ import {
 import { aborted, ClientError } from '../../src/client/errors.js';
 
 const definitions = loadSync('rpc.proto', {
-  includeDirs: [fileURLToPath(new URL('../../proto', import.meta.url))],
+  includeDirs: ['proto'],
   keepCase: true,
   longs: Number,
   enums: String,
 });
 
-/** The definition of a method, as a library reads it from the proto files. */
-function methodOf(path: string): MethodDefinition<object, object> {
-  const [, service = '', name = ''] = path.split('/');
-  const found = (definitions[service] as Record<string, unknown> | undefined)?.[name];
-  assert.ok(found, path);
-  return found as MethodDefinition<object, object>;
-}
-
 /** The server's end of a stream, controlled by the test. */
 export class ScriptedStream implements ChannelStream {
   readonly #received: unknown[] = [];
   isCanceled = false;
-  readonly #method: MethodDefinition<object, object>;
+  readonly #method;
 
   constructor(
     readonly call: ChannelCall,
     private readonly listener: ChannelStreamListener,
   ) {
-    this.#method = methodOf(call.path);
+    const [, service = '', name = ''] = call.path.split('/');
+    this.#method = (definitions[service] as ServiceDefinition)[name]!;
     call.signal?.addEventListener('abort', () => {
       this.break(1, 'cancelled');
       this.isCanceled = true;
@@ -94,17 +86,14 @@ export class ScriptedChannel implements Channel {
     return this.state === 'up' && !this.#isClosed;
   }
 
-  ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
+  async ready(_timeoutMs: number, signal?: AbortSignal): Promise<void> {
     this.dials++;
     const { endpoint } = this;
-    if (this.#isClosed || signal?.aborted === true) {
-      return Promise.reject(aborted(endpoint, signal));
+    if (this.#isClosed || signal?.aborted) throw aborted(endpoint, signal);
+    if (this.state === 'silent') await new Promise(() => undefined);
+    if (this.state === 'refuses') {
+      throw new ClientError('CLIENT_UNREACHABLE', 'refused', { endpoint, retryable: true });
     }
-    if (this.state === 'up') return Promise.resolve();
-    if (this.state === 'silent') return new Promise(() => undefined);
-    return Promise.reject(
-      new ClientError('CLIENT_UNREACHABLE', 'refused', { endpoint, retryable: true }),
-    );
   }
 
   unary(call: ChannelCall, request: Uint8Array): Promise<Buffer> {
@@ -124,8 +113,6 @@ export class ScriptedChannel implements Channel {
 
   /** The latest stream. */
   get newest(): ScriptedStream {
-    const newest = this.streams.at(-1);
-    assert.ok(newest, `${this.endpoint} has no stream`);
-    return newest;
+    return this.streams.at(-1) ?? assert.fail(`${this.endpoint} has no stream`);
   }
 }

@@ -1,6 +1,5 @@
+import assert from 'node:assert/strict';
 import type { TestContext } from 'node:test';
-import { LocalServices } from '../../src/api/local-services.js';
-import { clientServices } from '../../src/api/services.js';
 import { ClusterClient } from '../../src/client/cluster-client.js';
 import { LinkChannel } from '../../src/embed/link-channel.js';
 import { silentLogger } from '../../src/lib/logger.js';
@@ -46,14 +45,9 @@ export class InstantMember {
     // The renewal of a lease that has a checkpoint would wait for a timer.
     const options = { ...memberOptions([1n]), tuning: { checkpointScanMs: Infinity } };
     const shared = { clock: this.#clock, random: this.#random };
-    const onFailure = (error: Error) => {
-      throw error;
-    };
-    const ports = { ...shared, disk, transport: peers(), logger: silentLogger, onFailure };
-    const member = await Member.start(options, ports);
-    const { maxRequestBytes } = options;
-    const { tables } = clientServices(member, silentLogger, { ...shared, maxRequestBytes });
-    this.#link.connect(new LocalServices(tables, maxRequestBytes, silentLogger), member.scheduler);
+    const ports = { ...shared, disk, transport: peers(), logger: silentLogger };
+    const member = await Member.start(options, { ...ports, onFailure: assert.ifError });
+    this.#link.connectTo(member, shared);
     this.#member = member;
     while (!member.isPublished) await this.#clock.run(100);
   }

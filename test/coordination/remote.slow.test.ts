@@ -1,7 +1,7 @@
 import { RemoteClient } from '../../src/client/remote-client.js';
 import { createCoordinator } from '../../src/coordination/coordinator.js';
 import { Cluster, isInstalled, type Program } from '../cluster/harness.js';
-import { coordinatorContract } from '../contracts/coordinator.contract.js';
+import { contract } from '../contracts/contract.js';
 
 /*
  * Coordinators over the network: with real etcd, which says what is right, and with our own
@@ -13,27 +13,15 @@ function overTheNetwork(program: Program, members: number): void {
   const open = async () => {
     const cluster = await Cluster.start({ program, members });
     const { endpoints } = cluster;
-    const rawClient = new RemoteClient({ endpoints });
+    const client = () => new RemoteClient({ endpoints });
     return {
-      rawClient,
+      client,
       coordinator: (wishes = {}) =>
-        Promise.resolve(
-          createCoordinator({
-            client: new RemoteClient({ endpoints }),
-            ownsClient: true,
-            ...wishes,
-          }),
-        ),
-      async dispose() {
-        rawClient.close();
-        await cluster.destroy();
-      },
+        createCoordinator({ client: client(), ownsClient: true, ...wishes }),
+      dispose: () => cluster.destroy(),
     };
   };
-  coordinatorContract(`with ${members} member(s) of ${program}`, open, {
-    skip,
-    hasHastyMarks: program === 'etcd',
-  });
+  contract(`with ${members} member(s) of ${program}`, open, skip);
 }
 
 overTheNetwork('etcd', 1);

@@ -19,25 +19,12 @@ export interface JoinOptions extends CoordinatorOptions {
 export class Log implements Logger {
   readonly lines: { message: string; err?: Error; [field: string]: unknown }[] = [];
 
-  debug(): void {}
-
-  info(): void {}
-
-  warn(fields: object, message: string): void {
-    this.lines.push({ message, ...fields });
-  }
-
-  error(fields: object, message: string): void {
-    this.warn(fields, message);
-  }
-
-  fatal(fields: object, message: string): void {
-    this.warn(fields, message);
-  }
-
-  child(): Logger {
-    return this;
-  }
+  debug() {}
+  info() {}
+  warn = (fields: object, message: string) => void this.lines.push({ message, ...fields });
+  error = this.warn;
+  fatal = this.warn;
+  child = () => this;
 
   with(message: string): Log['lines'] {
     return this.lines.filter((line) => line.message === message);
@@ -114,28 +101,11 @@ export async function world() {
 }
 
 /** The current state of a promise. Handles its rejection. */
-export interface Watched<T> {
-  value?: T;
-  error?: unknown;
-  readonly isPending: boolean;
-}
-
-export function watched<T>(promise: Promise<T>): Watched<T> {
-  let isPending = true;
-  const seen: Watched<T> = {
-    get isPending() {
-      return isPending;
-    },
-  };
+export function watched<T>(promise: Promise<T>) {
+  const seen: { value?: T; error?: unknown; isPending: boolean } = { isPending: true };
   promise.then(
-    (value) => {
-      isPending = false;
-      seen.value = value;
-    },
-    (error: unknown) => {
-      isPending = false;
-      seen.error = error;
-    },
+    (value) => Object.assign(seen, { value, isPending: false }),
+    (error: unknown) => Object.assign(seen, { error, isPending: false }),
   );
   return seen;
 }

@@ -1,14 +1,14 @@
 import assert from 'node:assert/strict';
-import { coordinatorContract } from '../contracts/coordinator.contract.js';
+import { contract } from '../contracts/contract.js';
 import { cleanUp, startCluster } from './support.js';
 
-coordinatorContract('with 3 embedded members', async () => {
+contract('with 3 embedded members', async () => {
   // The default timeouts, so that a busy machine causes no election.
   const nodes = await startCluster(3, { heartbeatIntervalMs: 100, electionTimeoutMs: 1_000 });
   let turn = 0;
   const nextNode = () => nodes[turn++ % nodes.length] ?? assert.fail('there is no node');
   return {
-    rawClient: nextNode().client(),
+    client: () => nextNode().client(),
     coordinator: (options) => nextNode().coordinator(options),
     dispose: cleanUp,
   };

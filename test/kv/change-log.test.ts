@@ -130,7 +130,7 @@ test('returns the previous value of a key, unless it is compacted', async () => 
 test('reports a revision that is missing in the store as damage', async () => {
   const driver = await sample();
   await driver.machine.flush();
-  for (const key of driver.store.keys('revision')) driver.store.damage('revision', key, null);
+  for (const key of driver.store.keys('revision')) driver.store.set('revision', key, null);
   assert.throws(() => [...driver.machine.changes.at(3)], { code: 'KV_DAMAGED_STORE' });
 });
 

@@ -251,7 +251,7 @@ suite('leases in the state machine', () => {
     await driver.machine.flush();
     const [key] = driver.store.keys('lease') as [Buffer];
     const without = driver.store.copy();
-    without.damage('lease', key, null);
+    without.set('lease', key, null);
     await assert.rejects(KvStateMachine.open(without), { code: 'KV_DAMAGED_STORE' });
   });
 });

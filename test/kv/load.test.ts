@@ -36,7 +36,7 @@ test('the index is the same when its keys are sorted in several batches', async 
 test('a command that reads a damaged record stops the member and is not applied', async () => {
   const driver = await (await sample()).restart();
   const { store, machine } = driver;
-  for (const key of store.keys('revision')) store.damage('revision', key, null);
+  for (const key of store.keys('revision')) store.set('revision', key, null);
   const { appliedIndex } = machine;
   const request = DeleteRangeRequest.encode({ key: 'a', prevKv: true });
   assert.throws(() => driver.apply(CommandKind.deleteRange, request), /the record is missing/);

@@ -1,100 +1,73 @@
 import type { KvStore, KvWrite, Table } from '../../src/kv/ports.js';
-import { decodeChunk, type StoredChange } from '../../src/kv/revision-chunks.js';
+import { decodeChunk } from '../../src/kv/revision-chunks.js';
 
 const PAGE = 7;
 
 /** A KvStore in memory. Tests can delay writes. A write takes effect when it resolves. */
 export class MemoryKvStore implements KvStore {
-  readonly #tables: Record<Table, Map<string, Buffer>>;
-  #gate: Promise<void> | null = null;
-  #openGate: () => void = () => {};
-  #last: Promise<void> = Promise.resolve();
+  /** By table and key. */
+  #records = new Map<string, KvWrite>();
+  #gate?: Promise<void>;
+  #last = Promise.resolve();
   /** If set, writes reject with this error. */
   failure: Error | null = null;
   writes = 0;
   gets = 0;
-
-  constructor(tables?: Record<Table, Map<string, Buffer>>) {
-    this.#tables = tables ?? {
-      revision: new Map(),
-      member: new Map(),
-      lease: new Map(),
-      auth: new Map(),
-      alarm: new Map(),
-      meta: new Map(),
-      upload: new Map(),
-    };
-  }
+  /** Ends `hold()`. */
+  release = (): void => {};
 
   get(table: Table, key: Buffer): Buffer | undefined {
     this.gets++;
-    const value = this.#tables[table].get(key.toString('latin1'));
-    return value === undefined ? undefined : Buffer.from(value);
+    const value = this.#records.get(`${table} ${key.toString('hex')}`)?.value;
+    return value ? Buffer.from(value) : undefined;
   }
 
-  write(writes: Iterable<KvWrite>): Promise<void> {
-    this.#last = this.#last.then(() => this.#write(writes));
+  write(writes: Iterable<KvWrite>) {
+    this.#last = this.#last.then(async () => {
+      await this.#gate;
+      if (this.failure) throw this.failure;
+      this.writes++;
+      for (const { table, key, value } of writes) this.set(table, key, value);
+    });
     return this.#last;
   }
 
-  async *scan(table: Table): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
-    const sorted = [...this.#tables[table]].sort(([a], [b]) => (a < b ? -1 : 1));
-    for (let at = 0; at < sorted.length; at += PAGE) {
-      await Promise.resolve();
-      yield sorted
-        .slice(at, at + PAGE)
-        .map(([key, value]) => [Buffer.from(key, 'latin1'), Buffer.from(value)] as const);
-    }
+  async *scan(table: Table) {
+    const pairs = this.#pairs(table);
+    while (pairs.length > 0) yield pairs.splice(0, PAGE);
   }
 
   /** A copy with the state after a crash: without the writes in progress. */
   copy(): MemoryKvStore {
-    const { revision, member, lease, auth, alarm, meta, upload } = this.#tables;
-    return new MemoryKvStore({
-      revision: new Map(revision),
-      member: new Map(member),
-      lease: new Map(lease),
-      auth: new Map(auth),
-      alarm: new Map(alarm),
-      meta: new Map(meta),
-      upload: new Map(upload),
-    });
+    const copy = new MemoryKvStore();
+    copy.#records = new Map(this.#records);
+    return copy;
   }
 
-  keys(table: Table): Buffer[] {
-    return [...this.#tables[table].keys()].sort().map((key) => Buffer.from(key, 'latin1'));
+  keys(table: Table) {
+    return this.#pairs(table).map(([key]) => key);
   }
 
   /** The content of the table `revision`. */
-  changes(): StoredChange[] {
-    return this.keys('revision').flatMap((key) => decodeChunk(this.get('revision', key)!));
+  changes() {
+    return this.#pairs('revision').flatMap(([, value]) => decodeChunk(value));
   }
 
-  /** Replaces a stored value, to simulate damage. */
-  damage(table: Table, key: Buffer, value: Buffer | null): void {
-    if (value === null) this.#tables[table].delete(key.toString('latin1'));
-    else this.#tables[table].set(key.toString('latin1'), value);
+  /** Replaces a stored value at once. Tests simulate damage with it. */
+  set(table: Table, key: Buffer, value: Buffer | null): void {
+    const record = { table, key: Buffer.from(key), value: value && Buffer.from(value) };
+    this.#records.set(`${table} ${key.toString('hex')}`, record);
   }
 
-  /** Delays all writes until release(). */
+  /** Delays all writes until `release()`. */
   hold(): void {
-    this.#gate = new Promise((resolve) => {
-      this.#openGate = resolve;
-    });
+    this.#gate = new Promise((resolve) => (this.release = resolve));
   }
 
-  release(): void {
-    this.#gate = null;
-    this.#openGate();
-  }
-
-  async #write(writes: Iterable<KvWrite>): Promise<void> {
-    await this.#gate;
-    if (this.failure !== null) throw this.failure;
-    this.writes++;
-    for (const { table, key, value } of writes) {
-      if (value === null) this.#tables[table].delete(key.toString('latin1'));
-      else this.#tables[table].set(key.toString('latin1'), Buffer.from(value));
-    }
+  #pairs(table: Table) {
+    return [...this.#records.values()]
+      .filter((record) => record.table === table && record.value)
+      .sort((a, b) => a.key.compare(b.key))
+      .map(({ key, value }) => [Buffer.from(key), Buffer.from(value!)] as const);
   }
 }

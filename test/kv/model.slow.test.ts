@@ -1,3 +1,4 @@
+import { root } from '../wire/etcd-messages.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -11,9 +12,8 @@ import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import { contentHash } from './content-hash.js';
 import * as any from './generators.js';
 import { type ModelResult, ReferenceModel } from './reference-model.js';
-import { Driver, loadProtocol, rangeOf } from './support.js';
+import { Driver, rangeOf } from './support.js';
 
-const message = await loadProtocol();
 const EVERYTHING = rangeOf({ key: '\0', rangeEnd: '\0' });
 /** A very small cache, so that records are read from the store again. */
 const OPTIONS = { cacheBytes: 3000 };
@@ -23,7 +23,7 @@ function expectAnswer(method: string, outcome: KvResult | KvError, answer: Model
   if (outcome instanceof KvError) return assert.equal(outcome.code, answer);
   if (typeof answer === 'string') assert.fail(`${method} succeeded, expected ${answer}`);
   assert.equal(outcome.revision, answer.revision);
-  const type = message(`${method}Response`);
+  const type = root.lookupType(`${method}Response`);
   const expected = Buffer.from(type.encode(type.fromObject(answer.message)).finish());
   if (expected.equals(outcome.body)) return;
   assert.deepEqual(type.decode(outcome.body).toJSON(), type.decode(expected).toJSON());
@@ -174,7 +174,9 @@ const actions = any.weighted(
       id,
       grantIndex: machine.leases.find(id)?.grantIndex ?? 1,
     });
-    run.apply(CommandKind.leaseExpire, request, 'LeaseRevoke', (model) => model.leaseExpire(id));
+    run.apply(CommandKind.leaseExpire, request, 'LeaseRevoke', (model) =>
+      model.leases.has(id) ? model.leaseRevoke(id) : { revision: model.revision, message: {} },
+    );
   }),
   action(15, 'range', any.rangeRequest, (run, range) =>
     run.read('Range', () => run.driver.machine.openRange(range), run.model.range(range)),

@@ -79,7 +79,7 @@ test('finds a change whenever the write that replaces its chunk takes effect', a
     const chunks = new RevisionChunks({
       get(table, key) {
         if (store.gets === readsBefore) {
-          for (const write of pending) store.damage(table, write.key, write.value);
+          for (const write of pending) store.set(table, write.key, write.value);
         }
         return store.get(table, key);
       },

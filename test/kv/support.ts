@@ -1,9 +1,5 @@
-import '@grpc/proto-loader'; // makes google/protobuf/descriptor.proto known to protobufjs
-import { resolve } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import protobuf from 'protobufjs';
 import type { Credentials } from '../../src/kv/auth/permissions.js';
-import { type CommandKind, CommandKind as Kind } from '../../src/kv/commands.js';
+import { CommandKind } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import type { SteppedRange } from '../../src/kv/range.js';
 import type { KvResult } from '../../src/kv/results.js';
@@ -16,18 +12,6 @@ import {
 } from '../../src/rpc/generated/etcdserverpb.js';
 import { MemoryKvStore } from './memory-kv-store.js';
 
-const protoFolder = resolve(fileURLToPath(import.meta.url), '../../../proto');
-
-/** A message type of etcdserverpb or mvccpb in protobufjs. */
-export async function loadProtocol(): Promise<(name: string) => protobuf.Type> {
-  const root = new protobuf.Root();
-  const isOwn = (target: string) => !target.startsWith('google/');
-  root.resolvePath = (_origin, target) =>
-    isOwn(target) ? resolve(protoFolder, target.replace(/^.*\//, '')) : target;
-  await root.load('rpc.proto', { keepCase: true });
-  return (name) => root.lookupType(name.includes('.') ? name : `etcdserverpb.${name}`);
-}
-
 /** Applies commands to a state machine, each at the next index. */
 export class Driver {
   readonly term = 1;
@@ -37,8 +21,10 @@ export class Driver {
     public machine: KvStateMachine,
   ) {}
 
-  static async start(options: KvStateMachineOptions = {}): Promise<Driver> {
-    const store = new MemoryKvStore();
+  static async start(
+    options?: KvStateMachineOptions,
+    store = new MemoryKvStore(),
+  ): Promise<Driver> {
     return new Driver(store, await KvStateMachine.open(store, options));
   }
 
@@ -79,8 +65,10 @@ export class Driver {
   }
 
   put(key: string, value: string): number {
-    return this.done(Kind.put, PutRequest.encode({ key, value: Buffer.from(value, 'latin1') }))
-      .revision;
+    return this.done(
+      CommandKind.put,
+      PutRequest.encode({ key, value: Buffer.from(value, 'latin1') }),
+    ).revision;
   }
 
   range(request: Partial<RangeRequest>): KvResult {
@@ -88,9 +76,8 @@ export class Driver {
   }
 
   /** Opens the store again after a crash. Changes that were not flushed are lost. */
-  async restart(options: KvStateMachineOptions = {}): Promise<Driver> {
-    const store = this.store.copy();
-    return new Driver(store, await KvStateMachine.open(store, options));
+  restart(options?: KvStateMachineOptions): Promise<Driver> {
+    return Driver.start(options, this.store.copy());
   }
 
   finishCompaction(): void {

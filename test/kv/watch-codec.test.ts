@@ -1,18 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeEvent, encodeWatchId, encodeWatchNotice } from '../../src/kv/wire/watch.js';
-import { loadProtocol } from './support.js';
-
-const message = await loadProtocol();
+import { messages } from '../wire/etcd-messages.js';
 
 test('protobufjs decodes events and notices correctly', () => {
-  const response = message('WatchResponse');
-  const kv = message('mvccpb.KeyValue');
+  const response = messages.WatchResponse;
+  const kv = messages.KeyValue;
   const encodeKv = (value: string) =>
     Buffer.from(
       kv.encode(kv.fromObject({ key: Buffer.from('k'), value: Buffer.from(value) })).finish(),
     );
-  const event = message('mvccpb.Event');
+  const event = messages.Event;
   const decoded = event.toObject(event.decode(encodeEvent(true, encodeKv('1'), encodeKv('0'))));
   const {
     type,

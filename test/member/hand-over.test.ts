@@ -37,12 +37,12 @@ test('the last voter with a temporary directory waits for a slow learner', async
   const deployment = await Deployment.start({ ...TEMPORARY, voters: 1 }, 2);
   const { sim, leader } = deployment;
   const learner = deployment.running.find((host) => host !== leader) as Host;
-  sim.cluster.pause(learner);
+  learner.pause();
   await sim.pass(electionTimeoutMs);
   const handedOver = sim.member(leader).handOver();
   const ended = handedOver.then(() => sim.sleep(0)).then(() => deployment.kill(leader));
   await sim.pass(7 * electionTimeoutMs);
-  sim.cluster.resume(learner);
+  sim.scheduler.resume(learner);
   await sim.finish('the stop', ended);
   await sim.put(learner, 'key', 'value');
 });

@@ -55,11 +55,11 @@ test('a leader that has been suspended does not report a failure of the others',
   const { sim, hosts } = await idleCluster();
   const member = sim.member(hosts[0]);
   await sim.finish('a check', member.recentHealth());
-  for (const host of hosts) sim.cluster.pause(host);
+  for (const host of hosts) host.pause();
   await sim.finish('the pause', sim.sleep(2 * electionTimeoutMs));
   assert.equal(member.meters().failureTolerance, -1);
   const health = member.recentHealth();
-  for (const host of hosts) sim.cluster.resume(host);
+  for (const host of hosts) sim.scheduler.resume(host);
   assert.ok(((await sim.finish('the next check', health))?.tolerance ?? -1) >= 0);
 });
 

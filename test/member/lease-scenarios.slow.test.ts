@@ -226,13 +226,13 @@ suite('leases of a cluster', () => {
       const stalled = world.leader;
       const { id } = await world.grant(stalled, 5);
       await world.sim.pass(4_500 + 20 * seed);
-      world.sim.cluster.pause(stalled);
+      stalled.pause();
       const successor = await world.sim.electAny({ except: stalled });
       for (let renewals = 0; renewals < 3; renewals++) {
         await world.sim.pass(2_000);
         assert.equal(await world.keepAlive(successor, id), 5);
       }
-      world.sim.cluster.resume(stalled);
+      world.sim.scheduler.resume(stalled);
       await world.sim.pass(3_000);
       assert.deepEqual(world.known(id), [true, true, true]);
       await world.sim.until('its end', () => world.isGone(id), 6_000);

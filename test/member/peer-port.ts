@@ -1,7 +1,7 @@
 import { GrpcClient } from '../../src/http2/client.js';
 import { MAX_MESSAGE_BYTES } from '../../src/lib/limits.js';
 import { Member } from '../../src/member/member.js';
-import type { Transport } from '../../src/raft/ports.js';
+import { createTransport } from '../../src/testing/simulation/network.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../src/rpc/handlers.js';
 import { dial } from '../../src/transport/dial.js';
@@ -90,17 +90,9 @@ export async function startBehindPeerPort(t: Cleanup, role: 'leader' | 'follower
   const handshake = testHandshake(MEMBER, {}, () => knowing(HONEST, HOSTILE));
   const grpc = new GrpcTransport({ memberId: MEMBER, handshake, logger });
   const honest = role === 'leader' ? agreeingPeers : peers();
-  const via = (peer: bigint): Transport => (peer === HOSTILE ? grpc : honest);
-  const transport: Transport = {
-    requestVote: (peer, args) => via(peer).requestVote(peer, args),
-    appendEntries: (peer, args) => via(peer).appendEntries(peer, args),
-    installSnapshot: (peer, args) => via(peer).installSnapshot(peer, args),
-    timeoutNow: (peer, args) => via(peer).timeoutNow(peer, args),
-    forwardProposals: (peer, args) => via(peer).forwardProposals(peer, args),
-    readIndex: (peer, args) => via(peer).readIndex(peer, args),
-    forwardRequest: (peer, args) => via(peer).forwardRequest(peer, args),
-    isDown: () => Promise.resolve(false),
-  };
+  const transport = createTransport((rpc, peer, args, timeoutMs) =>
+    (peer === HOSTILE ? grpc : honest)[rpc](peer, args, timeoutMs),
+  );
   const home = await memberHome(t, VOTERS);
   const started = await home.start(transport, {}, { logger });
   const { member } = started;

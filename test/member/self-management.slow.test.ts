@@ -157,9 +157,9 @@ test('voters and learners report a lost majority, and do not repair it', async (
 test('a leader that was suspended does not take its learners for dead', async () => {
   const deployment = await Deployment.start({ ...TEMPORARY, voters: 1 }, 2);
   const { sim, leader } = deployment;
-  sim.cluster.pause(leader);
+  leader.pause();
   await sim.pass(31 * electionTimeoutMs);
-  sim.cluster.resume(leader);
+  sim.scheduler.resume(leader);
   await sim.pass(electionTimeoutMs);
   await deployment.untilVoters([leader], 1, 0);
 });

@@ -11,7 +11,8 @@ import type { Credentials } from '../../src/member/identity/member-identity.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { AppendEntriesArgs } from '../../src/raft/messages.js';
+import { createTransport } from '../../src/testing/simulation/network.js';
+import { heartbeat } from '../raft/support/paper.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import {
@@ -83,19 +84,8 @@ export class FaultyDisk {
 }
 
 /** Peers that do not respond, except to the methods in `responses`. */
-export function peers(responses: Partial<Transport> = {}): Transport {
-  const noResponse = () => Promise.resolve(null);
-  return {
-    requestVote: noResponse,
-    appendEntries: noResponse,
-    installSnapshot: noResponse,
-    timeoutNow: noResponse,
-    forwardProposals: noResponse,
-    readIndex: noResponse,
-    forwardRequest: noResponse,
-    isDown: () => Promise.resolve(false),
-    ...responses,
-  };
+export function peers(responses?: Partial<Transport>) {
+  return { ...createTransport(async () => null), ...responses };
 }
 
 /** Peers that grant all votes and accept all entries. */
@@ -122,20 +112,7 @@ export const LONG_ELECTION_TIMEOUT = {
   raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 },
 };
 
-/** From member 2, the leader of term 1, to a follower with an empty log. */
-export const heartbeat: AppendEntriesArgs = {
-  term: 1,
-  leaderId: 2n,
-  prevLogIndex: 0,
-  prevLogTerm: 0,
-  entries: [],
-  leaderCommit: 0,
-  round: 0,
-  replicatedIndex: 0,
-  leaderSavedIndex: 0,
-  prevLogChecksum: 0,
-  logSummary: undefined,
-};
+export { heartbeat };
 
 /** The options of member 1 of `ids`. */
 export function memberOptions(ids: readonly bigint[]): MemberOptions {
@@ -172,7 +149,7 @@ export async function memberHome(t: Cleanup, ids: readonly bigint[]) {
     path: directory.disk.path,
     disk: directory.disk,
     async start(
-      transport = peers(),
+      transport: Transport = peers(),
       more: Partial<MemberOptions> = {},
       ports: Partial<MemberPorts> = {},
     ): Promise<Started> {
@@ -220,17 +197,13 @@ export async function lead(
   const prevLogTerm = member.consensus.log.termAt(index - 1) ?? 0;
   const entries = [makeEntry(index, term, payload)];
   await member.peerHandler.appendEntries({
+    ...heartbeat,
     term,
     leaderId,
     prevLogIndex: index - 1,
     prevLogTerm,
     entries,
     leaderCommit: index,
-    round: 0,
-    replicatedIndex: 0,
-    leaderSavedIndex: 0,
-    prevLogChecksum: 0,
-    logSummary: undefined,
   });
   await until('it is applied', () => member.consensus.lastApplied >= index);
 }
@@ -238,22 +211,22 @@ export async function lead(
 export async function backupOfMember(member: Member): Promise<Buffer> {
   const backup = await member.openBackup();
   const chunks: Buffer[] = [];
-  for (let chunk = await backup.nextChunk(); chunk; chunk = await backup.nextChunk()) {
-    chunks.push(chunk);
-  }
+  for (let chunk; (chunk = await backup.nextChunk());) chunks.push(chunk);
+  await backup.close();
   return Buffer.concat(chunks);
 }
 
-/** Takes a backup of a single member, and restores it there. */
-export async function restoreOwnBackup(
-  member: Member,
-  more: Input<RestoreRequest> = {},
-): Promise<void> {
-  const data = await backupOfMember(member);
+/** As `raftkv snapshot restore` into a running cluster. */
+export async function restoreInto(member: Member, data: Buffer, more?: Input<RestoreRequest>) {
   const request = { id: 1n, sizeBytes: data.length, data, ...more };
   for (const step of [Step.BEGIN, Step.UPLOAD, Step.FINISH]) {
     await write(member, CommandKind.restore, RestoreRequest.encode({ ...request, step }));
   }
+}
+
+/** Takes a backup of a single member, and restores it there. */
+export async function restoreOwnBackup(member: Member, more?: Input<RestoreRequest>) {
+  await restoreInto(member, await backupOfMember(member), more);
 }
 
 /** Saves a backup of `member`, and restores it to an empty disk as a cluster of one. */

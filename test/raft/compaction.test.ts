@@ -6,7 +6,7 @@ import { answerInstallSnapshot } from '../../src/raft/rpc/install-snapshot.js';
 import type { Cluster } from './support/cluster.js';
 import { kindOf } from './support/describe.js';
 import type { Message } from './support/network.js';
-import { clusterWith, restarted, T } from './support/paper.js';
+import { clusterWith, T } from './support/paper.js';
 
 test('compacts the log after snapshotCount entries, and keeps some for slow followers', async () => {
   const cluster = await clusterWith({ n1: [] }, { snapshotCount: 10, snapshotCatchupEntries: 4 });
@@ -19,10 +19,10 @@ test('compacts the log after snapshotCount entries, and keeps some for slow foll
   assert.equal(log.marker.index, lastApplied - 4);
   assert.equal(cluster.member('n1').disk.snapshot.index, log.marker.index);
   assert.ok(
-    cluster.member('n1').volume.durable.index >= log.marker.index,
+    cluster.member('n1').machine.durable.index >= log.marker.index,
     'nothing is forgotten before it is durable',
   );
-  await cluster.start(...restarted(cluster, 'n1'));
+  await cluster.restart(cluster.member('n1'));
   await cluster.settle();
   assert.equal(cluster.member('n1').applied.length, 40);
 });
@@ -45,7 +45,7 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
     propose(cluster, 60);
     await cluster.run(100);
     assert.ok(cluster.raft('n1').log.sizeBytes > options.maxLogBytes);
-    cluster.heal();
+    cluster.network.heal();
     await cluster.settle();
     assert.equal(cluster.member('n3').applied.length, 60);
     assert.equal(sentSnapshots(cluster), 0);
@@ -65,7 +65,7 @@ describe('§7 log compaction when the log exceeds its size limit', () => {
     propose(cluster, 10);
     await cluster.run(100);
     await cluster.compact(cluster.member('n1'));
-    cluster.heal();
+    cluster.network.heal();
     const isSnapshot = (message: Message): boolean => kindOf(message) === 'snapshot';
     const runWithoutSnapshots = async (): Promise<void> => {
       for (let passed = 0; passed < T; passed += 10) {
@@ -112,7 +112,7 @@ test('members keep applied entries in memory only while another member lacks the
   cluster.isolate(cluster.member('n3'));
   await write('n1', 25);
   assert.ok(cluster.raft('n2').disk.markerIndex > cluster.raft('n3').log.lastIndex);
-  cluster.heal();
+  cluster.network.heal();
   cluster.isolate(cluster.member('n1'));
   await cluster.run(5 * T);
   assert.equal(cluster.member('n3').applied.length, 55);
@@ -145,7 +145,7 @@ test('the leader opens no snapshot for a peer that is down, and closes it when t
   await cluster.run(2 * T);
   assert.equal(opened.callCount(), 0);
 
-  cluster.heal();
+  cluster.network.heal();
   for (let passed = 0; passed < T; passed += 10) {
     await cluster.advance(10);
     await cluster.deliverAll((message) => kindOf(message) !== 'snapshot');
@@ -155,7 +155,7 @@ test('the leader opens no snapshot for a peer that is down, and closes it when t
   await cluster.run(6 * T);
   assert.deepEqual([opened.callCount(), leader.outgoingSnapshots.size], [1, 0]);
 
-  cluster.heal();
+  cluster.network.heal();
   await cluster.run(2 * T);
   assert.equal(cluster.member('n3').applied.length, 20);
 });
@@ -178,7 +178,7 @@ test('the leader sends another snapshot when the state machine has closed the fi
     cluster.member('n1').up.propose(Buffer.from('c'), Infinity, () => {});
   }
   await cluster.run(T);
-  cluster.heal();
+  cluster.network.heal();
   await cluster.run(3 * T);
   assert.deepEqual({ ...leader.counts.sentSnapshots }, { succeeded: 1, failed: 1 });
 });
@@ -222,15 +222,15 @@ test('a compaction that has begun earlier leaves the log alone while a snapshot 
   leader.up.propose(Buffer.from('c'), Infinity, () => {});
   await cluster.run(100);
   await cluster.compact(leader);
-  follower.volume.applying.isHeld = true;
-  cluster.heal();
+  follower.machine.applying.isHeld = true;
+  cluster.network.heal();
   await cluster.run(2 * T);
   assert.ok(RaftNode.inspect(follower.up).pendingInstall);
 
   Object.assign(RaftNode.inspect(follower.up).options, { snapshotCatchupEntries: 0 });
   finishFlush();
   await cluster.drain();
-  follower.volume.applying.release();
+  follower.machine.applying.release();
   await cluster.settle();
   assert.deepEqual([RaftNode.inspect(follower.up).failure, follower.applied], [null, ['c']]);
 });

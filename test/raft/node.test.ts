@@ -7,7 +7,7 @@ import type { ProposalOutcome } from '../../src/raft/waiting-requests.js';
 import { Cluster } from './support/cluster.js';
 import type { Message } from './support/network.js';
 
-async function clusterLedBy(name: string, names: readonly string[]): Promise<Cluster> {
+async function clusterLedBy(name: string, names: string[]): Promise<Cluster> {
   const cluster = new Cluster(names);
   await cluster.start();
   await cluster.elect(cluster.member(name));
@@ -20,7 +20,7 @@ test('transfers leadership to the peer that has most of the log', async () => {
   cluster.isolate(cluster.member('n2'));
   cluster.member('n1').up.propose(Buffer.from('x'), Infinity, () => {});
   await cluster.run(100);
-  cluster.heal();
+  cluster.network.heal();
   const done = cluster.member('n1').up.transferLeadership();
   await cluster.settle();
   await done;
@@ -84,12 +84,12 @@ test('a member that stops ends each waiting request once', async () => {
 test('a member that stops during the installation of a snapshot does not reply to the last chunk', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
   for (const name of ['n1', 'n2']) {
-    cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+    cluster.member(name).drawLog([1], { index: 3, term: 1 });
   }
   await cluster.start();
   const lagging = cluster.member('n3');
   await cluster.elect(cluster.member('n1'));
-  lagging.volume.applying.isHeld = true;
+  lagging.machine.applying.isHeld = true;
   await cluster.deliverAll(
     ({ rpc, isReply, to }) => !(rpc === 'installSnapshot' && !isReply && to === lagging),
   );
@@ -97,10 +97,10 @@ test('a member that stops during the installation of a snapshot does not reply t
   assert.ok(chunk);
   await cluster.deliver(chunk);
   assert.ok(RaftNode.inspect(lagging.up).pendingInstall, 'the installation is under way');
-  assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 1);
+  assert.ok(cluster.network.calls.has(chunk.call));
   lagging.up.halt();
   await cluster.drain();
-  assert.equal(cluster.network.openCallsTo(lagging, 'installSnapshot'), 0);
+  assert.ok(!cluster.network.calls.has(chunk.call));
 });
 
 for (const names of [['n1'], ['n1', 'n2', 'n3']]) {
@@ -149,9 +149,9 @@ test('a member with a failed disk stops without a reply', async () => {
 test('two copies of a chunk that arrive in one turn are written once', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
   for (const name of ['n1', 'n2']) {
-    cluster.drawLog(cluster.member(name), [1], { index: 3, term: 1 });
+    cluster.member(name).drawLog([1], { index: 3, term: 1 });
   }
-  for (const { volume } of cluster.all) volume.chunkBytes = 20;
+  for (const { machine } of cluster.all) machine.chunkBytes = 20;
   await cluster.start();
   await cluster.elect(cluster.member('n1'));
   const chunks = (): Message[] =>

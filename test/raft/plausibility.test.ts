@@ -66,7 +66,7 @@ test('rejects a leader that removes all other voters at once', async () => {
 
 test('rejects an entry whose term is below that of the snapshot before it', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
-  cluster.drawLog(cluster.member('n1'), [], { index: 3, term: 2 });
+  cluster.member('n1').drawLog([], { index: 3, term: 2 });
   await cluster.start();
   const raft = cluster.raft('n1');
   const args = {

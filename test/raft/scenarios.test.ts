@@ -16,14 +16,8 @@ for (const file of files) {
   test(`scenario ${file.replace('.txt', '')}`, async () => {
     const path = join(folder, file);
     const text = readFileSync(path, 'utf8');
-    const outcome = await runScenario(text);
-    if (isRewriting) {
-      writeFileSync(path, outcome.text);
-      return;
-    }
-    for (const { step, expected, seen } of outcome.differences) {
-      assert.deepEqual(seen, expected, `step ${step} of ${file}`);
-    }
-    assert.equal(outcome.text, text, `${file} is not laid out as a rewrite would write it`);
+    const actual = await runScenario(text);
+    if (isRewriting) writeFileSync(path, actual);
+    else assert.deepEqual(actual.split('\n'), text.split('\n'));
   });
 }

@@ -23,7 +23,7 @@ async function clusterLedBy(name: string, size = 3, options = {}): Promise<Clust
 
 test('a blocked state machine stops neither replication nor heartbeats nor elections', async () => {
   const cluster = await clusterLedBy('n1');
-  for (const { volume } of cluster.all) volume.applying.isHeld = true;
+  for (const { machine } of cluster.all) machine.applying.isHeld = true;
   for (let count = 0; count < 20; count++) {
     cluster.member('n1').up.propose(Buffer.from(`c${count}`), Infinity, () => {});
     await cluster.run(10);
@@ -55,8 +55,8 @@ test('a blocked state machine stops neither replication nor heartbeats nor elect
     [23, 1],
   );
 
-  for (const { volume } of cluster.all) volume.applying.release();
-  await cluster.start(cluster.member('n1'));
+  for (const { machine } of cluster.all) machine.applying.release();
+  await cluster.start([cluster.member('n1')]);
   await cluster.settle();
   for (const { applied } of cluster.all) assert.equal(applied.length, 21);
 });
@@ -136,7 +136,7 @@ test('reads fail at their deadline if no leader confirms them', async () => {
   await cluster.start();
   await cluster.elect(cluster.member('n1'));
   let answer: number | null | undefined;
-  cluster.member('n1').up.readIndex(cluster.member('n1').now() + 200, (index) => (answer = index));
+  cluster.member('n1').up.readIndex(cluster.member('n1').clock.now() + 200, (index) => (answer = index));
   await cluster.advance(300);
   assert.equal(answer, null);
 });

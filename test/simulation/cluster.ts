@@ -1,11 +1,11 @@
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
-import { encodeMemberKey, type MemberRecord } from '../../src/kv/members.js';
+import { encodeMemberKey } from '../../src/kv/members.js';
 import { crc32 } from '../../src/lib/crc32.js';
-import { asError, RaftkvError } from '../../src/lib/errors.js';
+import { RaftkvError } from '../../src/lib/errors.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import type { MembershipChange } from '../../src/member/membership/change-reporter.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
-import type { Configuration, LogIndex, MemberId } from '../../src/raft/messages.js';
+import type { Configuration, LogEntry, LogIndex, MemberId } from '../../src/raft/messages.js';
 import { Member as StoredMember } from '../../src/rpc/generated/raftkv.store.js';
 import { unseal } from '../../src/storage/checksums.js';
 import { tableKey } from '../../src/storage/kv-store.js';
@@ -18,7 +18,7 @@ import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { contentHash } from '../kv/content-hash.js';
 import { DurableLog } from './durable-log.js';
 import { Invariants } from './invariants.js';
-import { raftOf } from './raft-of.js';
+import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
 import type { Simulation } from './simulation.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 
@@ -69,15 +69,8 @@ export class Host extends Machine {
     volume.observer = this.disk;
   }
 
-  /**
-   * The member if it answers clients, perhaps after a pause. A joining member needs the data of the
-   * cluster first.
-   */
   get serving(): Member | null {
-    const { member } = this;
-    return !member || this.isRetired || member.isStopped || raftOf(member).isAwaitingFirstSnapshot
-      ? null
-      : member;
+    return this.isRetired ? null : ifServing(this.member);
   }
 }
 
@@ -91,7 +84,7 @@ export class Cluster {
   readonly #initialMembers: Configuration;
   /** Positions in the network that no machine has. */
   readonly #freeIndexes = Array.from({ length: MAX_HOSTS }, (_, index) => index);
-  readonly #hashes = new Map<LogIndex, string>();
+  readonly #hashes = new Map<LogIndex, number>();
   #created = 0;
 
   constructor(private readonly sim: Simulation) {
@@ -133,10 +126,8 @@ export class Cluster {
     return this.hosts.filter(({ status, member }) => status === 'up' && member);
   }
 
-  /** The leader, as the members themselves believe; of several, the one with the highest term. */
   get leader(): Host | null {
-    const leaders = this.hosts.filter(({ serving }) => serving?.isLeader);
-    return leaders.sort((a, b) => (b.member?.term ?? 0) - (a.member?.term ?? 0))[0] ?? null;
+    return findLeader(this.hosts) ?? null;
   }
 
   /** A machine with an empty disk, for a member that may be added. Null if there are too many. */
@@ -209,27 +200,16 @@ export class Cluster {
     host.crash();
     host.member = null;
     host.volume.crash(mode);
-    this.sim.scheduler.dropBacklog(host);
     this.#network.attach(host.id, host, null);
-  }
-
-  pause(machine: Machine): void {
-    if (machine.status === 'up') machine.status = 'paused';
-  }
-
-  resume(machine: Machine): void {
-    if (machine.status !== 'paused') return;
-    machine.status = 'up';
-    this.sim.scheduler.resume(machine);
   }
 
   /** Members with the same applied index must have the same content. */
   compareState({ name, member, isDamaged }: Host): void {
     if (member === null) return;
     const { kv } = Member.inspect(member).applier;
-    let hash: string;
+    let hash: number;
     try {
-      hash = String(contentHash(kv));
+      hash = contentHash(kv);
     } catch (error) {
       if (isDamaged) return; // reading all data may be the first to detect it
       throw error;
@@ -238,7 +218,7 @@ export class Cluster {
     assertInvariant(
       hash === expected,
       'equal states',
-      () => `${name} has other data at index ${kv.appliedIndex}`,
+      `${name} has other data at index ${kv.appliedIndex}`,
     );
     this.#hashes.set(kv.appliedIndex, hash);
   }
@@ -255,7 +235,7 @@ export class Cluster {
       clientURLs: [`http://${name}:2379`],
       initialMembers: isInitialMember ? recordsOf(this.#initialMembers) : [],
       joinedMembers: recordsOf(this.configuration),
-      ...(isInitialMember && { firstRevision: profile.firstRevision }),
+      ...(isInitialMember && profile.firstRevision > 1 && { firstRevision: profile.firstRevision }),
       reserveBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,
@@ -274,6 +254,7 @@ export class Cluster {
   #portsOf(host: Host): MemberPorts {
     const { scheduler, profile } = this.sim;
     const { boot } = host;
+    const transport = this.#network.transport(host);
     const random = this.sim.random.fork(`boot ${boot} of ${host.name}`);
     const rate = 1 + profile.clockDrift * random.pick([-1, 1, random.real(-1, 1)]);
     const clockFault = { offsetMs: random.real(0, 1e6), rate, jitterMs: profile.clockJitterMs };
@@ -281,8 +262,8 @@ export class Cluster {
       clock: new SimClock(scheduler, host, random.fork('clock'), clockFault),
       random: random.fork('member'),
       disk: new SimDisk(scheduler, host, host.volume, profile.disk),
-      transport: this.#network.transport(host),
-      peerClient: this.#network.peerClient(host),
+      transport,
+      peerClient: transport,
       onMembershipChange: (change) => host.changes.push(change),
       logger: this.sim.loggerOf(host.name),
       onFailure: (error) => {
@@ -291,30 +272,23 @@ export class Cluster {
       // Before the start, because a member applies its committed entries as soon as it starts.
       beforeStart: async (member) => {
         this.sim.options.mutate?.(member);
-        this.#observeApplies(host, member);
+        beforeApply(member, (...call) =>
+          this.sim.guard(() => this.#onApply(host, member, ...call)),
+        );
         this.#network.identify(host.id, host, member.identity);
       },
     };
   }
 
-  #observeApplies(host: Host, member: Member): void {
-    const { applier } = Member.inspect(member);
-    const apply = applier.apply.bind(applier);
-    applier.apply = (entries) => {
-      try {
-        if (applier.lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
-        this.invariants.onApply(host, raftOf(member), applier.lastApplied, entries);
-        this.sim.oracle.apply(entries);
-        // The cluster forgets the incarnations of a removed member. From then on src/transport
-        // refuses it, which this network does not.
-        for (const lost of this.hosts) {
-          if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
-        }
-      } catch (violation) {
-        this.sim.scheduler.fail(asError(violation));
-      }
-      return apply(entries);
-    };
+  #onApply(host: Host, member: Member, lastApplied: LogIndex, entries: readonly LogEntry[]): void {
+    if (lastApplied % COMPARE_EVERY === 0 && !host.isDamaged) this.compareState(host);
+    this.invariants.onApply(host, raftOf(member), lastApplied, entries);
+    this.sim.oracle.apply(entries);
+    // The cluster forgets the incarnations of a removed member. From then on src/transport refuses
+    // it, which this network does not.
+    for (const lost of this.hosts) {
+      if (lost.isDamaged && !this.isConfigured(lost)) this.crash(lost, 'kill');
+    }
   }
 
   /**
@@ -344,14 +318,12 @@ export class Cluster {
   }
 }
 
-function recordsOf({ voters, learners }: Configuration): MemberRecord[] {
-  return [...voters, ...learners].map((id) => {
-    return {
-      id,
-      name: '',
-      peerURLs: [`http://m${id - FIRST_ID}:2380`],
-      clientURLs: [],
-      isLearner: learners.includes(id),
-    };
-  });
+function recordsOf({ voters, learners }: Configuration) {
+  return [...voters, ...learners].map((id) => ({
+    id,
+    name: '',
+    peerURLs: [`http://m${id - FIRST_ID}:2380`],
+    clientURLs: [],
+    isLearner: learners.includes(id),
+  }));
 }

@@ -3,7 +3,6 @@ import type { HardState, LogIndex, Term } from '../../src/raft/messages.js';
 import { FIRST_RAFT_DATABASE, isRaftDatabase, kvDatabase } from '../../src/storage/disk.js';
 import { CHECKPOINT_FILE, decodeState } from '../../src/storage/raft-store.js';
 import type { Batch, Pairs, VolumeObserver } from '../../src/testing/simulation/volume.js';
-import type { SyncedLog } from './invariants.js';
 
 const CHUNK_PREFIX = 'e';
 
@@ -11,14 +10,13 @@ const CHUNK_PREFIX = 'e';
  * What a power cut at this moment would leave of one member's log, term and vote. Updated with each
  * sync.
  */
-export class DurableLog implements VolumeObserver, SyncedLog {
+export class DurableLog implements VolumeObserver {
   hardState: HardState = { currentTerm: 0, votedFor: null };
   /** The number of the last incarnation that the member may have published. */
   publishedIncarnation = 0;
   lastIndex: LogIndex = 0;
   /** The log begins after this index. Earlier entries are in the state machine's store. */
-  markerIndex: LogIndex = 0;
-  markerTerm: Term = 0;
+  #marker = { index: 0, term: 0 };
   kvDatabase = kvDatabase(0);
   #terms: Term[] = [];
 
@@ -52,13 +50,9 @@ export class DurableLog implements VolumeObserver, SyncedLog {
   }
 
   holds(index: LogIndex, term: Term): boolean {
-    if (index < this.markerIndex) return true;
-    return this.termAt(index) === term;
-  }
-
-  termAt(index: LogIndex): Term | undefined {
-    if (index === this.markerIndex) return this.markerTerm;
-    return index > this.markerIndex && index <= this.lastIndex ? this.#terms[index] : undefined;
+    if (index <= this.#marker.index)
+      return index < this.#marker.index || term === this.#marker.term;
+    return index <= this.lastIndex && this.#terms[index] === term;
   }
 
   #put(key: string, value: Buffer): void {
@@ -68,8 +62,7 @@ export class DurableLog implements VolumeObserver, SyncedLog {
       this.hardState = { currentTerm: state.currentTerm, votedFor: state.candidateId || null };
       this.publishedIncarnation = state.publishedIncarnation;
       this.lastIndex = state.lastIndex;
-      this.markerIndex = state.snapshotIndex;
-      this.markerTerm = state.snapshotTerm;
+      this.#marker = { index: state.snapshotIndex, term: state.snapshotTerm };
       this.kvDatabase = kvDatabase(state.generation);
     } else if (key.startsWith(CHUNK_PREFIX)) {
       for (const { index, term } of decodeRecords(value)) this.#terms[index] = term;

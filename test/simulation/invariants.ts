@@ -11,17 +11,15 @@ import type { Raft } from '../../src/raft/raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
 
-/** What a power cut at this moment would leave of a member's term, vote and log. */
-export interface SyncedLog {
-  readonly hardState: HardState;
-  /** Whether the entry is synced, in the log or in the compacted part before it. */
-  holds(index: LogIndex, term: Term): boolean;
-}
-
-export interface Observed {
+interface Observed {
   readonly id: MemberId;
   readonly name: string;
-  readonly disk: SyncedLog;
+  /** What a power cut at this moment would leave of the member's term, vote and log. */
+  readonly disk: {
+    readonly hardState: HardState;
+    /** Whether the entry is synced, in the log or in the compacted part before it. */
+    holds(index: LogIndex, term: Term): boolean;
+  };
 }
 
 /** A process at the previous check. */
@@ -162,11 +160,7 @@ export class Invariants {
     }
   }
 
-  #onAcknowledged(
-    member: Observed,
-    { index, term }: Pick<LogEntry, 'index' | 'term'>,
-    leaderTerm: Term,
-  ): void {
+  #onAcknowledged(member: Observed, { index, term }: Pick<LogEntry, 'index' | 'term'>, leaderTerm: Term): void {
     if (!member.disk.holds(index, term)) {
       this.#violate('durability', member, `acknowledges ${index}@${term} before it is synced`);
     }
@@ -186,7 +180,7 @@ export class Invariants {
     seen: Seen,
   ): void {
     const ascending = (names: string, ...values: number[]): void => {
-      if (values.some((value, at) => value < (at === 0 ? 0 : values[at - 1]!))) {
+      if (values.some((value, at) => value < (values[at - 1] ?? 0))) {
         this.#violate('index order', member, `has ${names}: ${values.join(', ')}`);
       }
     };
@@ -338,22 +332,21 @@ export class Invariants {
       const isOnBoth = isSynced && commitIndex <= (announced?.index ?? 0);
       return isOnBoth && term === currentTerm && !isChanging && isMajority(configuration, isOfBoth);
     }
-    const hasEntry = (voter: MemberId): boolean =>
-      voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
+    const hasEntry = (entry: LogEntry) => (voter: MemberId) =>
+      voter === id
+        ? disk.holds(entry.index, entry.term)
+        : this.#acknowledgedBy(voter, currentTerm) >= entry.index;
     // The same event may have appended the next change of the members.
     const configurations = [log.configuration, seen.configuration ?? log.configuration];
     // But the end of a joint change cannot be the reason why its beginning is committed.
     const begun = log.changesAfter(this.highestCommit).find(({ index }) => index <= commitIndex);
-    if (begun?.configuration?.outgoingVoters) {
-      const hasBegun = (voter: MemberId): boolean =>
-        voter === id
-          ? disk.holds(begun.index, begun.term)
-          : this.#acknowledgedBy(voter, currentTerm) >= begun.index;
-      if (!isMajority(begun.configuration, hasBegun)) return false;
-    }
+    const joint = begun?.configuration;
+    if (joint?.outgoingVoters && !isMajority(joint, hasEntry(begun!))) return false;
     return (
       term === currentTerm &&
-      configurations.some((configuration) => isMajority(configuration, hasEntry))
+      configurations.some((configuration) =>
+        isMajority(configuration, hasEntry(log.at(commitIndex))),
+      )
     );
   }
 

@@ -2,9 +2,8 @@ import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { Member } from '../../src/member/member.js';
 import { quorumReached } from '../../src/raft/configuration.js';
-import { override } from './override.js';
+import { override, raftOf } from './inspect.js';
 import { calm, type Profile } from './profile.js';
-import { raftOf } from './raft-of.js';
 import { runSeed } from './run-seed.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
 

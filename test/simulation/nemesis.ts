@@ -1,26 +1,31 @@
 import { sendSnapshotTo } from '../../src/raft/rpc/install-snapshot.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import type { Cluster, Host } from './cluster.js';
-import { raftOf } from './raft-of.js';
+import type { Host } from './cluster.js';
+import { raftOf } from './inspect.js';
 import type { Simulation } from './simulation.js';
+import { Strike } from './strike.js';
 
-/** One occurrence of a fault. */
-interface Strike {
-  readonly sim: Simulation;
-  readonly cluster: Cluster;
-  readonly random: SeededRandom;
-  readonly target: Host;
+/** A strike at a cluster of hosts. */
+class HostStrike extends Strike<Simulation, Host> {
+  readonly cluster = this.sim.cluster;
   /** The target if there is no leader. */
-  readonly leader: Host;
-  /** How long the fault lasts. */
-  readonly holdMs: number;
+  readonly leader = this.cluster.leader ?? this.target;
+
+  crash(host = this.target): void {
+    this.cluster.crash(host, this.random.pick(['power', 'kill']));
+    this.cluster.bootAfter(this.holdMs / 2, host);
+  }
+
+  pause(host = this.target): void {
+    host.pause();
+    this.later(() => this.sim.scheduler.resume(host));
+  }
 }
 
 /** Faults that may hit any number of members. */
 export const FAULTS = {
-  crash: (strike) => crash(strike, strike.target),
-  'crash leader': (strike) => crash(strike, strike.leader),
+  crash: (strike) => strike.crash(),
+  'crash leader': (strike) => strike.crash(strike.leader),
   'power failure of all': cutPower,
   /** One member at a time stays down, so that the operator replaces it. */
   death({ cluster, target }) {
@@ -28,44 +33,37 @@ export const FAULTS = {
     cluster.crash(target, 'power');
     target.isHeldDown = true;
   },
-  pause: (strike) => pause(strike, strike.target),
-  'pause leader': (strike) => pause(strike, strike.leader),
-  partition: (strike) => partition(strike, someHosts(strike)),
-  'one-way partition'(strike) {
-    const side = someHosts(strike);
-    cut(strike, (from, to) => side.includes(from) && !side.includes(to));
-  },
-  'isolate leader': (strike) => partition(strike, [strike.leader]),
-  'isolate leader with another': (strike) => partition(strike, [strike.leader, strike.target]),
+  pause: (strike) => strike.pause(),
+  'pause leader': (strike) => strike.pause(strike.leader),
+  partition: (strike) => strike.partition(),
+  'one-way partition': (strike) => strike.partitionOneWay(),
+  'isolate leader': (strike) => strike.partition([strike.leader]),
+  'isolate leader with another': (strike) => strike.partition([strike.leader, strike.target]),
   /** Only learners receive the last entries of the leader, and then the power fails. */
   'learners ahead'(strike) {
     const { sim, cluster, leader } = strike;
-    const holdMs = sim.profile.raft.electionTimeoutMs;
-    cut(
-      { ...strike, holdMs },
-      (from, to) => from === leader && cluster.configuration.voters.includes(to.id),
-    );
-    sim.scheduler.after(holdMs, 'power failure', () => sim.phase === 'faults' && cutPower(strike));
+    strike.holdMs = sim.profile.raft.electionTimeoutMs;
+    strike.cut((from, to) => from === leader && cluster.configuration.voters.includes(to.id));
+    strike.later(() => cutPower(strike));
   },
   /** Two sides that are connected only through the target. */
   bridge(strike) {
-    const side = someHosts(strike);
-    cut(
-      strike,
+    const side = strike.someMachines();
+    strike.cut(
       (from, to) =>
         side.includes(from) !== side.includes(to) && ![from, to].includes(strike.target),
     );
   },
   'closed ports'(strike) {
     const { closedPorts } = strike.cluster.links;
-    for (const { index } of someHosts(strike)) closedPorts.add(index);
-    later(strike, () => closedPorts.clear());
+    for (const { index } of strike.someMachines()) closedPorts.add(index);
+    strike.later(() => closedPorts.clear());
   },
   /** Blocks links, and releases them in any order. */
   'clogged links'(strike) {
     const { sim, cluster, random, holdMs } = strike;
-    for (const from of someHosts(strike)) {
-      for (const to of someHosts(strike)) {
+    for (const from of strike.someMachines()) {
+      for (const to of strike.someMachines()) {
         cluster.links.clog(from.index, to.index, sim.scheduler.nowMs + random.real(0, holdMs / 2));
       }
     }
@@ -81,7 +79,8 @@ export const FAULTS = {
     const end = random.pick(['recovery', 'failure', 'power failure']);
     if (end === 'failure') leader.volume.failNextWrite = true;
     if (end !== 'power failure') return;
-    later({ ...strike, holdMs: random.real(0, stallMs) }, () => {
+    strike.holdMs = random.real(0, stallMs);
+    strike.later(() => {
       strike.cluster.crash(leader, 'power');
       strike.cluster.bootAfter(holdMs / 2, leader);
     });
@@ -103,7 +102,7 @@ export const FAULTS = {
       raft.spawn(() => sendSnapshotTo(raft, target.id, progress));
     });
   },
-} satisfies Record<string, (strike: Strike) => void>;
+} satisfies Record<string, (strike: HostStrike) => void>;
 
 /**
  * Faults of a minority of the members, always the same ones. These may stop, if they give a reason.
@@ -112,7 +111,7 @@ export const FAULTS = {
 export const DISK_FAULTS = {
   'write missing in the log'(strike) {
     const { target, random } = strike;
-    crash(strike, target);
+    strike.crash();
     if (target.volume.damage(target.disk.raftDatabase, (log) => log.loseWrite(random))) {
       target.isDamaged = true;
     }
@@ -123,33 +122,29 @@ export const DISK_FAULTS = {
   'full disk'(strike) {
     const { volume } = strike.target;
     volume.freeBytes = strike.random.logUniform(10, 50_000);
-    later(strike, () => (volume.freeBytes = Infinity));
+    strike.later(() => (volume.freeBytes = Infinity));
   },
-} satisfies Record<string, (strike: Strike) => void>;
+} satisfies Record<string, (strike: HostStrike) => void>;
 
 /** Starts the members, and causes the faults of the profile until `heal`. */
 export function startFaults(sim: Simulation): void {
   const { cluster, profile } = sim;
   const minority = cluster.hosts.slice(0, (cluster.hosts.length - 1) >> 1);
   for (const host of minority) {
-    host.volume.remembersWrites = 'write missing in the log' in profile.diskFaults;
+    host.volume.remembersWrites = 'write missing in the log' in profile.faults;
     host.isHeldDown = profile.startsLate;
   }
   sim.bootAll();
   // When members change, a minority of the first ones may become the majority of those that remain.
   const hasDiskFaults = minority.length > 0 && profile.membership === null;
-  const intervals: Record<string, number> = {
-    ...profile.faults,
-    ...(hasDiskFaults && profile.diskFaults),
-  };
-  for (const [name, cause] of Object.entries({ ...FAULTS, ...DISK_FAULTS })) {
-    const meanMs = intervals[name];
-    if (meanMs === undefined) continue;
+  const causes: Record<string, (strike: HostStrike) => void> = { ...FAULTS, ...DISK_FAULTS };
+  for (const [name, meanMs] of Object.entries(profile.faults)) {
+    if (name in DISK_FAULTS && !hasDiskFaults) continue;
     sim.repeat(name, meanMs, (random) => {
       const target = random.pick(name in DISK_FAULTS ? minority : cluster.hosts);
       const holdMs = random.logUniform(50, 10_000);
       sim.scheduler.note(`fault: ${name}, ${target.name}, ${holdMs.toFixed(0)} ms`);
-      cause({ sim, cluster, random, target, leader: cluster.leader ?? target, holdMs });
+      causes[name]!(new HostStrike(sim, random, target, holdMs));
     });
   }
 }
@@ -180,7 +175,7 @@ export async function heal(sim: Simulation, down: readonly Host[]): Promise<void
     Object.assign(host.volume, healthy);
     host.isHeldDown = down.includes(host);
     if (host.isHeldDown) cluster.crash(host, 'power');
-    cluster.resume(host);
+    scheduler.resume(host);
     cluster.boot(host);
   }
   // Some machines refuse connections, the others are silent.
@@ -190,50 +185,15 @@ export async function heal(sim: Simulation, down: readonly Host[]): Promise<void
   );
 }
 
-/**
- * Ends a fault when its time is over. Faults overlap, so the end of one may end another one too.
- */
-function later({ sim, holdMs }: Strike, end: () => void): void {
-  sim.scheduler.after(holdMs, 'end of a fault', () => sim.phase === 'faults' && end());
-}
-
-function someHosts({ cluster: { hosts }, random }: Strike): Host[] {
-  return random.shuffle(hosts).slice(0, random.between(1, Math.max(1, hosts.length - 1)));
-}
-
-function crash({ cluster, random, holdMs }: Strike, host: Host): void {
-  cluster.crash(host, random.pick(['power', 'kill']));
-  cluster.bootAfter(holdMs / 2, host);
-}
-
 /** The machines boot one after the other. */
-function cutPower({ cluster, random, holdMs }: Strike): void {
+function cutPower({ cluster, random, holdMs }: HostStrike): void {
   for (const host of cluster.hosts) {
     cluster.crash(host, 'power');
     cluster.bootAfter(random.real(10, holdMs), host);
   }
 }
 
-function pause(strike: Strike, host: Host): void {
-  strike.cluster.pause(host);
-  later(strike, () => strike.cluster.resume(host));
-}
-
-function partition(strike: Strike, side: readonly Host[]): void {
-  cut(strike, (from, to) => side.includes(from) !== side.includes(to));
-}
-
-function cut(strike: Strike, isCut: (from: Host, to: Host) => boolean): void {
-  const { hosts, links } = strike.cluster;
-  for (const from of hosts) {
-    for (const to of hosts.filter((other) => isCut(from, other))) {
-      links.cut(from.index, to.index);
-      later(strike, () => links.repair(from.index, to.index));
-    }
-  }
-}
-
-function flipBit({ target, random }: Strike, database: string): void {
+function flipBit({ target, random }: HostStrike, database: string): void {
   if (target.volume.databases.get(database)?.flipBit(random)) target.isDamaged = true;
 }
 
@@ -241,14 +201,14 @@ function flipBit({ target, random }: Strike, database: string): void {
  * Waits until all other members know a later incarnation. Before that, the cluster could lose
  * writes: docs/explanation/guarantees.md, "Conditions".
  */
-async function putCopyBack(strike: Strike): Promise<void> {
+async function putCopyBack(strike: HostStrike): Promise<void> {
   const { sim, cluster, target } = strike;
   const image = target.volume.image();
   const { publishedIncarnation } = target.disk;
-  crash(strike, target);
+  strike.crash();
   while (!cluster.knowIncarnationAfter(publishedIncarnation, target)) await sim.sleep(200);
   if (sim.phase !== 'faults') return;
-  crash(strike, target);
+  strike.crash();
   target.volume.restore(image);
   target.isDamaged = true;
 }

@@ -1,17 +1,19 @@
+import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
+import { hasPut } from '../../src/kv/txn.js';
+import { rangeOf, txnOf } from '../kv/support.js';
 import { type Command, CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import type { KvResult } from '../../src/kv/results.js';
 import { promised } from '../../src/member/api.js';
-import { MemberError } from '../../src/member/errors.js';
+import { RaftkvError } from '../../src/lib/errors.js';
 import type { Member } from '../../src/member/member.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import * as api from '../../src/rpc/generated/etcdserverpb.js';
-import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
-import type { Input } from '../../src/rpc/message.js';
+import { Alarm, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { type Message, type ModelResult, ReferenceModel } from '../kv/reference-model.js';
 import { root } from '../wire/etcd-messages.js';
-import { assertInvariant } from './violation.js';
+import { assertInvariant, InvariantViolation } from './violation.js';
 
 const RESPONSES = {
   put: 'PutResponse',
@@ -22,15 +24,20 @@ const RESPONSES = {
 
 /**
  * With these errors a member promises that the request has no effect and never will
- * (src/member/errors.ts).
+ * (src/member/errors.ts). A member whose disk is full returns KV_NO_SPACE without a proposal.
  */
-const REFUSALS = new Set(['MEMBER_LEADER_CHANGED', 'MEMBER_NO_LEADER', 'MEMBER_TOO_MANY_REQUESTS']);
+const REFUSALS = new Set([
+  'MEMBER_LEADER_CHANGED',
+  'MEMBER_NO_LEADER',
+  'MEMBER_TOO_MANY_REQUESTS',
+  'KV_NO_SPACE',
+]);
 
 /** Field 1000, of 32 bits. Members ignore it, and it makes each write recognizable in the log. */
 const NUMBER_TAG = [0xc5, 0x3e];
 
 interface Write {
-  readonly number: number;
+  readonly name: string;
   isRefused: boolean;
   /** Null until it is committed. */
   answer: ModelResult | null;
@@ -55,12 +62,14 @@ export class Oracle {
   /** By the bytes of their requests. */
   readonly #writes = new Map<string, Write>();
   readonly #leases = new Map<bigint, Lease>();
+  /** The members that have the alarm NOSPACE. */
+  readonly #withoutSpace = new Set<bigint>();
 
   /** @param fastestRate of any clock: 1.1 gains ten percent */
   constructor(
     private readonly scheduler: Scheduler,
     private readonly fastestRate: number,
-    firstRevision = 1,
+    firstRevision: number,
   ) {
     if (firstRevision > 1) this.model.revision = this.model.compactRevision = firstRevision;
   }
@@ -82,15 +91,11 @@ export class Oracle {
       const answer = this.#execute(entry, command);
       const write = this.#writes.get(command.request.toString('latin1'));
       if (write === undefined) continue;
+      const isWanted = write.answer === null && !write.isRefused;
       assertInvariant(
-        write.answer === null,
+        isWanted,
         'exactly once',
-        () => `write #${write.number} is committed twice`,
-      );
-      assertInvariant(
-        !write.isRefused,
-        'exactly once',
-        () => `write #${write.number} is committed after its refusal`,
+        `${write.name} is committed twice or after its refusal`,
       );
       write.answer = answer;
     }
@@ -99,107 +104,94 @@ export class Oracle {
   #execute({ index, term }: LogEntry, { kind, request }: Command): ModelResult | null {
     const { model } = this;
     const { nowMs } = this.scheduler;
-    if (kind === CommandKind.put) return model.put(api.PutRequest.decode(request));
-    if (kind === CommandKind.deleteRange) {
-      return model.deleteRange(api.DeleteRangeRequest.decode(request));
+    if (this.#withoutSpace.size > 0 && needsSpace(kind, request)) return 'KV_NO_SPACE';
+    switch (kind) {
+      case CommandKind.put:
+        return model.put(api.PutRequest.decode(request));
+      case CommandKind.deleteRange:
+        return model.deleteRange(api.DeleteRangeRequest.decode(request));
+      case CommandKind.txn:
+        return model.txn(api.TxnRequest.decode(request));
+      case CommandKind.compact:
+        return model.compact(api.CompactionRequest.decode(request).revision);
+      case CommandKind.leaseRevoke:
+        return model.leaseRevoke(api.LeaseRevokeRequest.decode(request).ID);
+      case CommandKind.leaseGrant: {
+        const { ID, TTL } = api.LeaseGrantRequest.decode(request);
+        const lease = { grantIndex: index, ttlSeconds: TTL, renewedMs: nowMs, expiredMs: Infinity };
+        if (!model.leases.has(ID)) this.#leases.set(ID, lease);
+        return model.leaseGrant(ID, BigInt(TTL));
+      }
+      case CommandKind.leaseExpire: {
+        const { id, ...expiry } = LeaseExpire.decode(request);
+        const lease = model.leases.has(id) ? this.#leases.get(id) : undefined;
+        if (lease?.grantIndex !== expiry.grantIndex || expiry.term !== term) return null;
+        lease.expiredMs = nowMs;
+        this.#checkLifetime(id, lease);
+        return model.leaseRevoke(id);
+      }
+      case CommandKind.alarm: {
+        const { action, memberId, type } = Alarm.decode(request);
+        if (type !== AlarmType.noSpace) return null;
+        if (action === AlarmAction.activate) this.#withoutSpace.add(memberId);
+        if (action === AlarmAction.deactivate) this.#withoutSpace.delete(memberId);
+        return null;
+      }
+      default:
+        return null;
     }
-    if (kind === CommandKind.txn) return model.txn(api.TxnRequest.decode(request));
-    if (kind === CommandKind.compact) {
-      return model.compact(api.CompactionRequest.decode(request).revision);
-    }
-    if (kind === CommandKind.leaseRevoke) {
-      return model.leaseRevoke(api.LeaseRevokeRequest.decode(request).ID);
-    }
-    if (kind === CommandKind.leaseGrant) {
-      const { ID, TTL } = api.LeaseGrantRequest.decode(request);
-      const lease = {
-        grantIndex: index,
-        ttlSeconds: Number(TTL),
-        renewedMs: nowMs,
-        expiredMs: Infinity,
-      };
-      if (!model.leases.has(ID)) this.#leases.set(ID, lease);
-      return model.leaseGrant(ID, BigInt(TTL));
-    }
-    if (kind !== CommandKind.leaseExpire) return null;
-    const expiry = LeaseExpire.decode(request);
-    const lease = this.#leases.get(expiry.id);
-    if (
-      !model.leases.has(expiry.id) ||
-      lease?.grantIndex !== expiry.grantIndex ||
-      expiry.term !== term
-    ) {
-      return null;
-    }
-    lease.expiredMs = nowMs;
-    this.#checkLifetime(expiry.id, lease);
-    return model.leaseExpire(expiry.id);
   }
 
-  /** Sends a write to a member, and checks its response. */
-  async write(
-    member: Member,
-    kind: keyof typeof RESPONSES,
-    request: Buffer,
-  ): Promise<KvResult | KvError> {
-    const write: Write = { number: this.#writes.size, isRefused: false, answer: null };
+  /** Sends a write to a member, and checks its response. Rejects if the write is refused. */
+  async write(member: Member, kind: keyof typeof RESPONSES, request: Buffer) {
+    const number = this.#writes.size;
+    const name = `write #${number} (${kind}) at ${member.options.name}`;
+    const write: Write = { name, isRefused: false, answer: null };
     const bytes = Buffer.concat([request, Buffer.from(NUMBER_TAG), Buffer.alloc(4)]);
-    bytes.writeUInt32LE(write.number, bytes.length - 4);
+    bytes.writeUInt32LE(number, bytes.length - 4);
     this.#writes.set(bytes.toString('latin1'), write);
-    const name = `write #${write.number} (${kind}) at ${member.options.name}`;
     this.scheduler.note(name);
     try {
       const outcome = await outcomeOf((done) => member.propose(CommandKind[kind], bytes, {}, done));
-      assertAnswer(
-        name,
-        RESPONSES[kind],
-        outcome,
-        write.answer ?? 'no response before it is committed',
-      );
+      assertAnswer(name, RESPONSES[kind], outcome, write.answer ?? 'no response before its commit');
       return outcome;
     } catch (error) {
-      write.isRefused = error instanceof MemberError && REFUSALS.has(error.code);
+      write.isRefused = error instanceof RaftkvError && REFUSALS.has(error.code);
+      const hasEffect = write.answer !== null && write.answer !== 'KV_NO_SPACE';
       assertInvariant(
-        !write.isRefused || !write.answer,
+        !(write.isRefused && hasEffect),
         'exactly once',
-        () => `${name} is refused after its commit`,
+        `${name} is refused after its commit`,
       );
       throw error;
     }
   }
 
+  /** Writes one key. */
+  put(member: Member, request: Partial<api.PutRequest>) {
+    return this.write(member, 'put', api.PutRequest.encode(request));
+  }
+
   /** Reads one range from a member, or several in a transaction, and checks the response. */
-  async read(member: Member, ...requests: Input<api.RangeRequest>[]): Promise<KvResult | KvError> {
-    const ranges = requests.map((request) =>
-      api.RangeRequest.decode(api.RangeRequest.encode(request)),
-    );
-    const [first] = ranges as [api.RangeRequest];
+  async read(member: Member, ...requests: Partial<api.RangeRequest>[]) {
+    const ranges = requests.map(rangeOf);
+    const first = ranges[0]!;
     const { revision: oldest, compactRevision } = first.serializable ? member : this.model;
     const name = `a read at ${member.options.name} that began at revision ${oldest}, ${JSON.stringify(requests)},`;
-    const success = ranges.map((value) => ({ request: { case: 'requestRange', value } }) as const);
-    const outcome = await outcomeOf((done) => {
-      if (ranges.length === 1) {
-        member.range(first, {}, done);
-      } else {
-        member.txn(
-          { compare: [], success, failure: [] },
-          api.TxnRequest.encode({ success }),
-          {},
-          done,
-        );
-      }
+    const txn = txnOf({
+      success: ranges.map((value) => ({ request: { case: 'requestRange', value } })),
     });
+    const outcome = await outcomeOf((done) =>
+      ranges.length === 1
+        ? member.range(first, {}, done)
+        : member.txn(txn, api.TxnRequest.encode(txn), {}, done),
+    );
     if (outcome instanceof KvError) {
-      const isCompacted =
-        outcome.code === 'KV_COMPACTED' &&
-        first.revision > 0 &&
-        first.revision < this.model.compactRevision;
-      const isFuture = outcome.code === 'KV_FUTURE_REVISION' && first.revision > oldest;
-      assertInvariant(
-        isCompacted || isFuture,
-        'linearizability',
-        () => `${name} failed with ${outcome.code}`,
-      );
+      const { code } = outcome;
+      const isCompacted = first.revision > 0 && first.revision < this.model.compactRevision;
+      const isFuture = code === 'KV_FUTURE_REVISION' && first.revision > oldest;
+      const isRight = (code === 'KV_COMPACTED' && isCompacted) || isFuture;
+      assertInvariant(isRight, 'linearizability', `${name} failed with ${code}`);
       return outcome;
     }
     const { revision } = outcome;
@@ -209,32 +201,12 @@ export class Oracle {
       revision <= this.model.revision &&
       compactRevision <= at &&
       at <= revision;
-    assertInvariant(
-      isRecent,
-      'linearizability',
-      () => `${name} was answered at revision ${revision}`,
-    );
-    if (ranges.length === 1) {
-      assertAnswer(name, 'RangeResponse', outcome, { revision, message: this.#rangeAt(at, first) });
-    } else {
-      const responses = ranges.map((one) => ({
-        response_range: { header: { revision }, ...this.#rangeAt(at, one) },
-      }));
-      assertAnswer(name, 'TxnResponse', outcome, {
-        revision,
-        message: { succeeded: true, responses },
-      });
-    }
+    assertInvariant(isRecent, 'linearizability', `${name} was answered at revision ${revision}`);
+    // The member may be behind the model.
+    const past = this.model.copyAt(revision);
+    if (ranges.length === 1) assertAnswer(name, 'RangeResponse', outcome, past.range(first));
+    else assertAnswer(name, 'TxnResponse', outcome, past.txn(txn));
     return outcome;
-  }
-
-  /** The member may be behind the model, so the model answers as if it were not compacted. */
-  #rangeAt(revision: number, request: api.RangeRequest): Message {
-    const { compactRevision } = this.model;
-    this.model.compactRevision = -1;
-    const { message } = this.model.range({ ...request, revision }) as Exclude<ModelResult, string>;
-    this.model.compactRevision = compactRevision;
-    return message;
   }
 
   /** A member has confirmed a renewal that it received at `receivedMs`. */
@@ -247,18 +219,20 @@ export class Oracle {
   #checkLifetime(id: bigint, { ttlSeconds, renewedMs, expiredMs }: Lease): void {
     const livedMs = expiredMs - renewedMs;
     const isOver = livedMs * this.fastestRate >= ttlSeconds * 1000 - 1e-6;
-    assertInvariant(
-      isOver,
-      'leases',
-      () => `lease ${id} of ${ttlSeconds} s expired after ${livedMs} ms`,
-    );
+    assertInvariant(isOver, 'leases', `lease ${id} of ${ttlSeconds} s expired after ${livedMs} ms`);
   }
 }
 
-/** Errors of the state machine are responses that the model knows. All others reject. */
-function outcomeOf(call: Parameters<typeof promised<KvResult>>[0]): Promise<KvResult | KvError> {
+/** Whether the alarm NOSPACE refuses the command. */
+function needsSpace(kind: CommandKind, request: Buffer): boolean {
+  if (kind === CommandKind.txn) return hasPut(api.TxnRequest.decode(request));
+  return kind === CommandKind.put || kind === CommandKind.leaseGrant;
+}
+
+/** Errors of the state machine are responses that the model knows. Refusals and others reject. */
+function outcomeOf(call: Parameters<typeof promised<KvResult>>[0]) {
   return promised(call).catch((error: unknown) => {
-    if (error instanceof KvError) return error;
+    if (error instanceof KvError && !REFUSALS.has(error.code)) return error;
     throw error;
   });
 }
@@ -268,20 +242,19 @@ function assertAnswer(
   type: string,
   outcome: KvResult | KvError,
   answer: ModelResult,
-): void {
-  const isRight =
-    outcome instanceof KvError
-      ? outcome.code === answer
-      : typeof answer !== 'string' &&
-        outcome.revision === answer.revision &&
-        isEncoded(type, answer.message, outcome.body);
-  assertInvariant(isRight, 'linearizability', () => {
-    const actual =
-      outcome instanceof KvError
-        ? outcome.code
-        : [outcome.revision, root.lookupType(type).decode(outcome.body)];
-    return `${name} was answered with ${JSON.stringify(actual)}, expected ${JSON.stringify(answer)}`;
-  });
+) {
+  const isError = outcome instanceof KvError;
+  const isRight = isError
+    ? outcome.code === answer
+    : typeof answer !== 'string' &&
+      outcome.revision === answer.revision &&
+      isEncoded(type, answer.message, outcome.body);
+  if (isRight) return;
+  const actual = isError
+    ? outcome.code
+    : [outcome.revision, root.lookupType(type).decode(outcome.body)];
+  const text = `was answered with ${JSON.stringify(actual)}, expected ${JSON.stringify(answer)}`;
+  throw new InvariantViolation('linearizability', `${name} ${text}`);
 }
 
 /** Whether `bytes` are this message of the model. */

@@ -1,66 +1,52 @@
 import type { Tuning } from '../../src/member/options.js';
-import { defaultRaftOptions, type RaftOptions } from '../../src/raft/options.js';
-import type { DiskSpeed } from '../../src/testing/simulation/disk.js';
-import { type NetworkFaults, perfectNetwork } from '../../src/testing/simulation/links.js';
+import { defaultRaftOptions } from '../../src/raft/options.js';
+import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { DISK_FAULTS, FAULTS } from './nemesis.js';
 
-/**
- * Everything that is drawn once for a simulation. Each seed draws a mixture of its own (swarm
- * testing).
- */
-export interface Profile {
-  readonly members: number;
-  readonly raft: RaftOptions;
-  readonly tuning: Tuning;
+/** Three members with default limits, a few clients, and no faults. */
+export const calm = {
+  members: 3,
+  raft: { ...defaultRaftOptions, electionTimeoutMs: 300, heartbeatIntervalMs: 50 },
+  tuning: {} as Tuning,
   /** Members understand the commands of this version only from their second start on. */
-  readonly isUpgraded: boolean;
+  isUpgraded: false,
   /** See MemberOptions. */
-  readonly firstRevision?: number;
+  firstRevision: 1,
   /** A minority starts for the first time when the faults have ended, and others are down. */
-  readonly startsLate: boolean;
-  readonly network: NetworkFaults;
+  startsLate: false,
+  network: perfectNetwork,
   /** How long a member needs to notice that a connection carries nothing. */
-  readonly silenceMs: number;
-  readonly disk: DiskSpeed;
+  silenceMs: 300,
+  disk: { writeMs: 0.1, syncMs: 1 },
   /** Largest error of a clock's rate: 0.1 is ten percent. */
-  readonly clockDrift: number;
-  readonly clockJitterMs: number;
+  clockDrift: 0,
+  clockJitterMs: 0.5,
   /** Mean time between two faults of a kind, in milliseconds. */
-  readonly faults: Partial<Record<keyof typeof FAULTS, number>>;
-  readonly diskFaults: Partial<Record<keyof typeof DISK_FAULTS, number>>;
+  faults: {} as Partial<Record<keyof typeof FAULTS | keyof typeof DISK_FAULTS, number>>,
   /** How long faults happen before the cluster is healed. */
-  readonly faultsMs: number;
+  faultsMs: 15_000,
   /** Null: the members do not change. */
-  readonly membership: MembershipProfile | null;
+  membership: null as MembershipProfile | null,
   /** The numbers of clients. Each draws its own habits. */
-  readonly clients: number;
-  readonly watchers: number;
-  readonly leaseClients: number;
-  readonly lockClients: number;
-}
+  clients: 4,
+  watchers: 0,
+  leaseClients: 0,
+  lockClients: 0,
+};
 
-export interface MembershipProfile {
-  /** Mean pause between two changes. */
-  readonly thinkMs: number;
-  readonly minVoters: number;
-  readonly maxVoters: number;
-  /**
-   * etcd's strict reconfig check: members refuse changes that could cost the cluster its majority.
-   */
-  readonly isStrict: boolean;
-  /** Longest time between the addition of a member and its first start. */
-  readonly maxStartMs: number;
-  /** Probability that a member loses its disk instead of a change. */
-  readonly lostDisks: number;
-}
+/** Everything that is drawn once. Each seed draws a mixture of its own (swarm testing). */
+export type Profile = Readonly<typeof calm>;
+export type MembershipProfile = ReturnType<typeof drawMembership>;
+export type Focus = 'membership' | 'leader disk' | 'disk faults';
 
-export function drawProfile(random: SeededRandom): Profile {
+export function drawProfile(random: SeededRandom, focus?: Focus): Profile {
   const electionTimeoutMs = random.pick([100, 200, 300, 500, 1000]);
   const whole = (low: number, high: number): number => Math.round(random.logUniform(low, high));
   /** The others keep their defaults. */
   const someOf = <T extends object>(values: T, part = 0.5): Partial<T> =>
     Object.fromEntries(Object.entries(values).filter(() => random.chance(part))) as Partial<T>;
+  const membershipChance = focus === 'membership' ? 1 : focus === 'disk faults' ? 0 : 0.3;
   const intervals = (faults: object): object =>
     Object.fromEntries(Object.keys(faults).map((name) => [name, whole(500, 20_000)]));
   return {
@@ -107,48 +93,33 @@ export function drawProfile(random: SeededRandom): Profile {
     clockDrift: random.pick([0, random.real(0, 0.1)]),
     clockJitterMs: random.logUniform(0.1, 5),
     // With few faults the cluster gets further between them. With many, faults combine.
-    faults: someOf(intervals(FAULTS), random.pick([0.1, 0.25, 0.4])),
-    diskFaults: someOf(intervals(DISK_FAULTS), 0.1),
+    faults: {
+      ...someOf(intervals(FAULTS), random.pick([0.1, 0.25, 0.4])),
+      ...someOf(intervals(DISK_FAULTS), focus === 'disk faults' ? 1 : 0.1),
+      ...(focus === 'leader disk' && { 'disk of the leader': 1_500 }),
+    },
     faultsMs: whole(5_000, 30_000),
-    membership: random.chance(0.3) ? drawMembership(random) : null,
+    membership: random.chance(membershipChance) ? drawMembership(random) : null,
     clients: random.between(1, 8),
     watchers: random.between(0, 4),
     leaseClients: random.between(0, 3),
     lockClients: random.pick([0, 0, 0, 2, 4]),
     // Microseconds of a clock. The lower 32 bits overflow during the run.
-    ...someOf({ firstRevision: 419_095 * 2 ** 32 - random.between(1, 200) }),
+    firstRevision: random.chance(0.5) ? 419_095 * 2 ** 32 - random.between(1, 200) : 1,
   };
 }
 
-export function drawMembership(random: SeededRandom): MembershipProfile {
+function drawMembership(random: SeededRandom) {
   return {
+    /** Mean pause between two changes. */
     thinkMs: random.logUniform(5, 1_000),
     minVoters: random.pick([1, 2, 3]),
     maxVoters: random.pick([3, 5, 7]),
+    /** etcd's strict reconfig check: members refuse changes that could cost the majority. */
     isStrict: random.chance(0.6),
+    /** Longest time between the addition of a member and its first start. */
     maxStartMs: random.pick([10, 20_000]),
+    /** Probability that a member loses its disk instead of a change. */
     lostDisks: random.pick([0, 0.1]),
   };
 }
-
-/** Three members with default limits, a few clients, and no faults. */
-export const calm: Profile = {
-  members: 3,
-  raft: { ...defaultRaftOptions, electionTimeoutMs: 300, heartbeatIntervalMs: 50 },
-  tuning: {},
-  isUpgraded: false,
-  startsLate: false,
-  network: perfectNetwork,
-  silenceMs: 300,
-  disk: { writeMs: 0.1, syncMs: 1 },
-  clockDrift: 0,
-  clockJitterMs: 0.5,
-  faults: {},
-  diskFaults: {},
-  faultsMs: 15_000,
-  membership: null,
-  clients: 4,
-  watchers: 0,
-  leaseClients: 0,
-  lockClients: 0,
-};

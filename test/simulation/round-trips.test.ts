@@ -21,7 +21,7 @@ import { TestCall } from '../api/auth/support.js';
 import { FakeStream } from '../api/services/watch-support.js';
 import { Deployment, PERSISTENT } from '../member/self-managed-cluster.js';
 import type { Host } from './cluster.js';
-import { raftOf } from './raft-of.js';
+import { raftOf } from './inspect.js';
 import type { Simulation } from './simulation.js';
 
 const ROUND_TRIP_MS = 40;

@@ -1,5 +1,3 @@
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import { runKvClient } from './clients/kv-client.js';
 import { runLeaseClient } from './clients/lease-client.js';
 import { runLockClients } from './clients/lock-client.js';
@@ -33,7 +31,7 @@ const LEASES_END_WITHIN_MS = 15_000;
 export async function runSeed(options: SimulationOptions): Promise<void> {
   const sim = new Simulation(options);
   const { profile, cluster, scheduler, oracle } = sim;
-  const randoms = (name: string, length: number): SeededRandom[] =>
+  const randoms = (name: string, length: number) =>
     Array.from({ length }, (_, number) => sim.random.fork(`${name} ${number}`));
   startFaults(sim);
   const operator = profile.membership && new Operator(sim, profile.membership);
@@ -74,7 +72,7 @@ export async function runSeed(options: SimulationOptions): Promise<void> {
   const elections = leaders.size;
   await sim.pass(QUIET_TIMEOUTS * profile.raft.electionTimeoutMs);
   const isQuiet = leaders.size === elections || cluster.hosts.some(({ isDamaged }) => isDamaged);
-  assertInvariant(isQuiet, 'progress', () => 'a healthy cluster elected a new leader');
+  assertInvariant(isQuiet, 'progress', 'a healthy cluster elected a new leader');
   await sim.settle();
   const sizes = (): Set<unknown> => new Set(sim.members.map(({ member }) => member?.dataBytes));
   await sim.until('the same compacted history on all members', () => sizes().size === 1);
@@ -140,7 +138,7 @@ async function checkMajority(sim: Simulation): Promise<void> {
 async function writeAndRead(sim: Simulation, host: Host): Promise<void> {
   while (!host.isRetired) {
     const answer = await sim.ask(host, 2_000, async (member) => {
-      await sim.oracle.write(member, 'put', PutRequest.encode({ key: 'k0' }));
+      await sim.oracle.put(member, { key: 'k0' });
       return sim.oracle.read(member, { key: '\0', rangeEnd: '\0' });
     });
     if (answer) return;

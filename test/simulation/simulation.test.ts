@@ -146,3 +146,15 @@ test('a member stops when a snapshot shows that it is too old for its cluster', 
   cluster.boot(learner);
   await assert.rejects(sim.pass(5_000), /m4: .*the cluster uses commands of version/);
 });
+
+test('the oracle expects that the alarm NOSPACE refuses puts at every member', async () => {
+  const { sim, leader, follower } = await start();
+  for (const { volume } of [leader, follower]) volume.freeBytes = 9_000;
+  await sim.until('the alarm', () => sim.member(leader).maintenance.alarms().length > 0);
+  for (const host of sim.members) {
+    await assert.rejects(sim.put(host, 'color', 'red'), { code: 'KV_NO_SPACE' });
+  }
+  for (const { volume } of sim.members) volume.freeBytes = Infinity;
+  await sim.until('its end', () => sim.member(leader).maintenance.alarms().length === 0);
+  await sim.put(leader, 'color', 'blue');
+});

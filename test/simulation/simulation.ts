@@ -1,18 +1,18 @@
 import { asError } from '../../src/lib/errors.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
-import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
+import { KvError } from '../../src/kv/errors.js';
 import { isDiskFailure } from '../../src/testing/simulation/disk.js';
 import { Cluster, type Host } from './cluster.js';
 import { Oracle } from './oracle.js';
-import { calm, drawProfile, type Profile } from './profile.js';
+import { calm, drawProfile, type Focus, type Profile } from './profile.js';
 import { type RunOptions, Timeline } from './timeline.js';
 
 export interface SimulationOptions extends RunOptions {
   /** Replaces values that the seed has drawn. */
   readonly profile?: Partial<Profile>;
-  /** Builds a bug into each member before it starts. */
-  readonly mutate?: (member: Member) => void;
+  /** Something that happens in this run, whatever the seed draws. */
+  readonly focus?: Focus;
 }
 
 /**
@@ -27,7 +27,10 @@ export class Simulation extends Timeline {
 
   constructor(override readonly options: SimulationOptions) {
     super(options);
-    this.profile = { ...drawProfile(this.random.fork('profile')), ...options.profile };
+    this.profile = {
+      ...drawProfile(this.random.fork('profile'), options.focus),
+      ...options.profile,
+    };
     const { clockDrift, firstRevision } = this.profile;
     this.oracle = new Oracle(this.scheduler, 1 + clockDrift, firstRevision);
     this.cluster = new Cluster(this);
@@ -36,6 +39,14 @@ export class Simulation extends Timeline {
   /** A simulation for a test: three members with default options, and no faults. */
   static scripted(options: SimulationOptions): Simulation {
     return new Simulation({ ...options, profile: { ...calm, ...options.profile } });
+  }
+
+  get links() {
+    return this.cluster.links;
+  }
+
+  get machines() {
+    return this.cluster.hosts;
   }
 
   /** Machines whose member may run. */
@@ -55,7 +66,8 @@ export class Simulation extends Timeline {
       this.requests++;
       this.scheduler.afterOn(host, host.boot, 0.5, 'client request', () => {
         call(member).then(resolve, (error: unknown) => {
-          if (error instanceof MemberError || isDiskFailure(error)) resolve(null);
+          const isFull = error instanceof KvError && error.code === 'KV_NO_SPACE';
+          if (isFull || error instanceof MemberError || isDiskFailure(error)) resolve(null);
           else this.scheduler.fail(asError(error));
         });
       });
@@ -87,20 +99,16 @@ export class Simulation extends Timeline {
   }
 
   isolate(host: Host): void {
-    this.cluster.links.split([host.index]);
+    this.links.split([host.index]);
   }
 
   heal(): void {
-    this.cluster.links.repairAll();
+    this.links.repairAll();
   }
 
   /** Starts a put. The test may look at its outcome later. */
   propose(host: Host, key: string, value: string): Promise<unknown> {
-    const written = this.oracle.write(
-      this.member(host),
-      'put',
-      PutRequest.encode({ key, value: Buffer.from(value) }),
-    );
+    const written = this.oracle.put(this.member(host), { key, value: Buffer.from(value) });
     written.catch(() => undefined);
     return written;
   }

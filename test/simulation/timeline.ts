@@ -1,5 +1,5 @@
 import { asError } from '../../src/lib/errors.js';
-import type { Logger } from '../../src/lib/logger.js';
+import type { Member } from '../../src/member/member.js';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
 import { Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { loggerTo } from '../lib/recording-logger.js';
@@ -9,6 +9,8 @@ export interface RunOptions {
   readonly seed: number;
   /** Called with a line for every event. */
   readonly trace?: ((line: string) => void) | undefined;
+  /** Builds a bug into each member before it starts. */
+  readonly mutate?: (member: Member) => void;
   /** Adds up how often each fault, request and log message has happened. */
   readonly counts?: Map<string, number>;
 }
@@ -21,16 +23,12 @@ export class Timeline {
   phase: 'faults' | 'healed' | 'ending' = 'faults';
 
   constructor(readonly options: RunOptions) {
-    const { seed, trace } = options;
-    this.random = new SeededRandom(BigInt(seed));
-    this.scheduler = new Scheduler({
-      random: this.random.fork('scheduler'),
-      ...(trace && { trace }),
-    });
+    this.random = new SeededRandom(BigInt(options.seed));
+    this.scheduler = new Scheduler(this.random.fork('scheduler'), options.trace);
   }
 
   /** Counts the messages of the process `name`, and adds them to the trace. */
-  loggerOf(name: string): Logger {
+  loggerOf(name: string) {
     const { scheduler } = this;
     return loggerTo(({ level, fields, message }) => {
       this.count(`log: ${message}`);
@@ -52,6 +50,15 @@ export class Timeline {
   /** An error of `task` fails the simulation. */
   spawn(task: Promise<unknown>): Promise<unknown> {
     return task.catch((error: unknown) => this.scheduler.fail(asError(error)));
+  }
+
+  /** Runs a check inside the code of a member, which could catch its exception. */
+  guard(check: () => void): void {
+    try {
+      check();
+    } catch (violation) {
+      this.scheduler.fail(asError(violation));
+    }
   }
 
   /** Causes a fault again and again, until the first phase ends. */
@@ -76,8 +83,8 @@ export class Timeline {
   }
 
   async until(what: string, holds: () => boolean, limitMs = 60_000): Promise<void> {
-    const outcome = await this.scheduler.run(this.scheduler.nowMs + limitMs, holds);
-    assertInvariant(outcome === 'done', 'progress', () => `${what}: not within ${limitMs} ms`);
+    const hasHeld = await this.scheduler.run(this.scheduler.nowMs + limitMs, holds);
+    assertInvariant(hasHeld, 'progress', `${what}: not within ${limitMs} ms`);
   }
 
   async finish<T>(what: string, work: Promise<T>, limitMs?: number): Promise<T> {

@@ -70,11 +70,7 @@ export class InvariantViolation extends Error {
   }
 }
 
-/** @throws InvariantViolation unless `holds`. `message` is called only then. */
-export function assertInvariant(
-  holds: boolean,
-  invariant: InvariantName,
-  message: () => string,
-): void {
-  if (!holds) throw new InvariantViolation(invariant, message());
+/** @throws InvariantViolation unless `holds` */
+export function assertInvariant(holds: boolean, invariant: InvariantName, message: string): void {
+  if (!holds) throw new InvariantViolation(invariant, message);
 }

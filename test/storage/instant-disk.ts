@@ -7,7 +7,7 @@ import { Volume } from '../../src/testing/simulation/volume.js';
 export class InstantDisk extends SimDisk {
   constructor(random: SeededRandom) {
     const speed = { writeMs: 0, syncMs: 0 };
-    super(new Scheduler({ random }), new Machine(0, 'm1'), new Volume(random), speed);
+    super(new Scheduler(random), new Machine(0, 'm1'), new Volume(random), speed);
   }
 
   override later(_delayMs: number, _label: string, run: () => void): void {

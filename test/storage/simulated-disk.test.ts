@@ -12,7 +12,7 @@ import { log, marker, MARKER_0 } from './fixtures.js';
 /** A machine whose disk takes virtual time. */
 function simulatedMachine(seed: bigint) {
   const random = new SeededRandom(seed);
-  const scheduler = new Scheduler({ random: random.fork('scheduler') });
+  const scheduler = new Scheduler(random.fork('scheduler'));
   const volume = new Volume(random.fork('disk'));
   const machine = new Machine(0, 'm1');
   return {

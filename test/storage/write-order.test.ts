@@ -8,8 +8,8 @@ import type { Transport } from '../../src/raft/ports.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
 import { Cluster } from '../raft/support/cluster.js';
 import { append } from '../raft/support/paper.js';
-import { ToyMachine, ToyVolume } from '../raft/support/toy-machine.js';
-import { VirtualClock } from '../raft/support/virtual-clock.js';
+import { ToyMachine } from '../raft/support/toy-machine.js';
+import { ProcessClock } from '../raft/support/member.js';
 import { temporaryDisk } from './fixtures.js';
 
 /*
@@ -40,9 +40,9 @@ test('a follower begins to write new entries before it applies committed ones', 
   const configuration = { voters: [1n, 2n, 3n], learners: [] };
   await RaftStoreOnDisk.create(disk, { index: 0, term: 0, configuration }, []);
   const store = await RaftStoreOnDisk.open(disk);
-  const stateMachine = new ToyMachine(new ToyVolume());
+  const stateMachine = new ToyMachine();
   const follower = new RaftNode(1n, await store.load(), defaultRaftOptions, {
-    clock: new VirtualClock(),
+    clock: new ProcessClock(),
     random: { below: () => 0 },
     store,
     transport: {} as Transport,

@@ -13,35 +13,32 @@ export interface ClockFault {
 
 /** The monotonic clock of one process. After a crash of the process, its sleeps never resolve. */
 export class SimClock implements Clock {
-  readonly #scheduler: Scheduler;
-  readonly #machine: Machine;
   readonly #boot: number;
-  readonly #random: SeededRandom;
-  readonly #fault: ClockFault;
 
-  constructor(scheduler: Scheduler, machine: Machine, random: SeededRandom, fault: ClockFault) {
-    this.#scheduler = scheduler;
-    this.#machine = machine;
+  constructor(
+    private readonly scheduler: Scheduler,
+    private readonly machine: Machine,
+    private readonly random: SeededRandom,
+    private readonly fault: ClockFault,
+  ) {
     this.#boot = machine.boot;
-    this.#random = random;
-    this.#fault = fault;
   }
 
   now(): number {
-    return this.#fault.offsetMs + this.#scheduler.nowMs * this.#fault.rate;
+    return this.fault.offsetMs + this.scheduler.nowMs * this.fault.rate;
   }
 
   sleep(ms: number): Promise<void> {
     return new Promise((resolve) => {
-      const lateMs = this.#random.exponential(this.#fault.jitterMs);
+      const lateMs = this.random.exponential(this.fault.jitterMs);
       // Sleep at least a microsecond, so that a loop of zero-length sleeps advances time.
-      const delayMs = Math.max(ms, 0.001) / this.#fault.rate + lateMs;
-      this.#scheduler.afterOn(this.#machine, this.#boot, delayMs, 'timer', resolve);
+      const delayMs = Math.max(ms, 0.001) / this.fault.rate + lateMs;
+      this.scheduler.afterOn(this.machine, this.#boot, delayMs, 'timer', resolve);
     });
   }
 
   defer(task: () => void): void {
-    this.#scheduler.afterOn(this.#machine, this.#boot, this.#random.real(0, 0.05), 'defer', task);
+    this.scheduler.afterOn(this.machine, this.#boot, this.random.real(0, 0.05), 'defer', task);
   }
 }
 
@@ -49,31 +46,27 @@ export class SimClock implements Clock {
  * The exact simulated time, for code that runs on none of the simulated machines, such as clients.
  */
 export class SimulationClock implements Clock {
-  readonly #scheduler: Scheduler;
-
-  constructor(scheduler: Scheduler) {
-    this.#scheduler = scheduler;
-  }
+  constructor(private readonly scheduler: Scheduler) {}
 
   now(): number {
-    return this.#scheduler.nowMs;
+    return this.scheduler.nowMs;
   }
 
   sleep(ms: number, signal?: AbortSignal): Promise<void> {
     return new Promise((resolve) => {
       if (signal?.aborted) return resolve();
       const end = (): void => {
-        this.#scheduler.cancel(event);
+        this.scheduler.cancel(event);
         signal?.removeEventListener('abort', end);
         resolve();
       };
       // Sleep at least a microsecond, so that a loop of zero-length sleeps advances time.
-      const event = this.#scheduler.after(Math.max(ms, 0.001), 'sleep', end);
+      const event = this.scheduler.after(Math.max(ms, 0.001), 'sleep', end);
       signal?.addEventListener('abort', end);
     });
   }
 
   defer(task: () => void): void {
-    this.#scheduler.after(0, 'defer', task);
+    this.scheduler.after(0, 'defer', task);
   }
 }

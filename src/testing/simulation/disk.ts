@@ -1,18 +1,17 @@
 import { StorageError } from '../../raft/errors.js';
-import type {
-  BatchOperation,
-  Database,
-  DatabaseView,
-  Disk,
-  ScanRange,
+import {
+  type BatchOperation,
+  damageFile,
+  type Database,
+  type DatabaseView,
+  type Disk,
+  type ScanRange,
 } from '../../storage/disk.js';
-import { damageFile } from '../../storage/disk.js';
 import type { Machine, Scheduler } from './scheduler.js';
 import {
   applyBatch,
   type Batch,
   type Pairs,
-  StoredDatabase as NewDatabase,
   type StoredDatabase,
   toBatch,
   type Volume,
@@ -31,44 +30,35 @@ export interface DiskSpeed {
  */
 export class SimDisk implements Disk {
   readonly path: string;
-  readonly #scheduler: Scheduler;
-  readonly #machine: Machine;
   readonly #boot: number;
-  readonly #volume: Volume;
-  readonly #speed: DiskSpeed;
 
-  constructor(scheduler: Scheduler, machine: Machine, volume: Volume, speed: DiskSpeed) {
+  constructor(
+    private readonly scheduler: Scheduler,
+    private readonly machine: Machine,
+    private readonly volume: Volume,
+    private readonly speed: DiskSpeed,
+  ) {
     this.path = `/sim/${machine.name}`;
-    this.#scheduler = scheduler;
-    this.#machine = machine;
     this.#boot = machine.boot;
-    this.#volume = volume;
-    this.#speed = speed;
   }
 
   async open(name: string, options: { readonly create: boolean }): Promise<Database> {
-    await this.delay(this.#speed.writeMs, 'disk open');
-    let stored = this.#volume.databases.get(name);
+    await this.delay(this.speed.writeMs, 'disk open');
+    let stored = this.volume.databases.get(name);
     if (stored === undefined) {
       if (!options.create) throw new SimDiskError(`database ${this.path}/${name} does not exist`);
-      stored = new NewDatabase();
-      if (this.#volume.remembersWrites) stored.recent = [];
-      this.#volume.databases.set(name, stored);
+      stored = this.volume.createDatabase(name);
     }
-    if (stored.isOpen) {
-      throw new SimDiskError(`database ${this.path}/${name} is locked by an earlier open`);
-    }
+    requireClosed(stored, name);
     if (stored.isDamaged) {
       throw new SimDiskError(
         `database ${this.path}/${name} is damaged: half of its files are gone`,
       );
     }
     // At open, LevelDB converts its write-ahead log to a synced table.
-    stored.synced = stored.visible.clone();
-    stored.unsynced = [];
+    stored.close(stored.visible);
     stored.isOpen = true;
-    stored.hasFailed = false;
-    return new SimDatabase(this, name, stored, this.#volume);
+    return new SimDatabase(this, name, stored, this.volume);
   }
 
   /** A simulated database has no write-ahead log. */
@@ -77,7 +67,7 @@ export class SimDisk implements Disk {
   }
 
   async exists(name: string): Promise<boolean> {
-    return this.#volume.databases.has(name) || this.#volume.files.has(name);
+    return this.volume.databases.has(name) || this.volume.files.has(name);
   }
 
   locationOf(name: string): string {
@@ -85,43 +75,44 @@ export class SimDisk implements Disk {
   }
 
   async remove(name: string): Promise<void> {
-    const stored = this.#closed(name);
+    const stored = this.volume.databases.get(name);
     if (stored === undefined) return;
+    requireClosed(stored, name);
     stored.isDamaged = true;
     await this.#change('disk remove', () => {
-      this.#volume.databases.delete(name);
-      this.#volume.files.delete(damageFile(name));
+      this.volume.databases.delete(name);
+      this.volume.files.delete(damageFile(name));
     });
   }
 
   async readFile(name: string): Promise<Buffer | null> {
-    await this.delay(this.#speed.writeMs, 'disk read');
-    const content = this.#volume.files.get(name);
+    await this.delay(this.speed.writeMs, 'disk read');
+    const content = this.volume.files.get(name);
     return content === undefined ? null : Buffer.from(content);
   }
 
   writeFile(name: string, content: Buffer): Promise<void> {
     const copy = Buffer.from(content);
     if (!this.takeRoom(copy.length)) return Promise.reject(this.full(name));
-    return this.#change('disk file', () => this.#volume.files.set(name, copy));
+    return this.#change('disk file', () => this.volume.files.set(name, copy));
   }
 
   async sizeOf(name: string): Promise<number> {
     let bytes = 0;
-    for (const [key, value] of this.#volume.databases.get(name)?.visible.entries() ?? []) {
+    for (const [key, value] of this.volume.databases.get(name)?.visible.entries() ?? []) {
       bytes += key.length + value.length;
     }
     return bytes;
   }
 
   freeBytes(): Promise<number> {
-    return Promise.resolve(this.#volume.freeBytes);
+    return Promise.resolve(this.volume.freeBytes);
   }
 
   /** Reserves disk space. Returns false if there is not enough. */
   takeRoom(bytes: number): boolean {
-    if (bytes > this.#volume.freeBytes) return false;
-    this.#volume.freeBytes -= bytes;
+    if (bytes > this.volume.freeBytes) return false;
+    this.volume.freeBytes -= bytes;
     return true;
   }
 
@@ -140,91 +131,73 @@ export class SimDisk implements Disk {
   }
 
   later(delayMs: number, label: string, run: () => void): void {
-    this.#scheduler.afterOn(this.#machine, this.#boot, delayMs, label, run);
+    this.scheduler.afterOn(this.machine, this.#boot, delayMs, label, run);
   }
 
   latencyMs(meanMs: number): number {
-    const stallMs = Math.max(0, this.#volume.stalledUntilMs - this.#scheduler.nowMs);
+    const stallMs = Math.max(0, this.volume.stalledUntilMs - this.scheduler.nowMs);
     const latencyMs =
-      stallMs + Math.min(this.#volume.random.exponential(meanMs), this.#volume.longestMs);
-    this.#volume.busyUntilMs = Math.max(
-      this.#volume.busyUntilMs,
-      this.#scheduler.nowMs + latencyMs,
-    );
+      stallMs + Math.min(this.volume.random.exponential(meanMs), this.volume.longestMs);
+    this.volume.busyUntilMs = Math.max(this.volume.busyUntilMs, this.scheduler.nowMs + latencyMs);
     return latencyMs;
   }
 
   writeLatencyMs(): number {
-    return this.latencyMs(this.#speed.writeMs + this.#speed.syncMs);
+    return this.latencyMs(this.speed.writeMs + this.speed.syncMs);
   }
 
   get nowMs(): number {
-    return this.#scheduler.nowMs;
+    return this.scheduler.nowMs;
   }
 
   /** Removes or writes a file. If a crash interrupts it, it may or may not take effect. */
   async #change(label: string, apply: () => void): Promise<void> {
-    const change = { apply };
-    this.#volume.pendingChanges.add(change);
-    await this.delay(this.#speed.writeMs + this.#speed.syncMs, label);
-    this.#volume.pendingChanges.delete(change);
+    this.volume.pendingChanges.add(apply);
+    await this.delay(this.speed.writeMs + this.speed.syncMs, label);
+    this.volume.pendingChanges.delete(apply);
     apply();
-  }
-
-  #closed(name: string): StoredDatabase | undefined {
-    const stored = this.#volume.databases.get(name);
-    if (stored?.isOpen) {
-      throw new SimDiskError(`database ${this.path}/${name} is open, expected it to be closed`);
-    }
-    return stored;
   }
 }
 
-/** An unfinished write. */
-interface PendingWrite {
-  readonly batch: Batch;
-  readonly resolve: () => void;
-  readonly reject: (failure: Error) => void;
+function requireClosed({ isOpen }: StoredDatabase, name: string): void {
+  if (isOpen) throw new SimDiskError(`database ${name} is locked by an earlier open`);
 }
 
 class SimDatabase implements Database {
-  readonly #disk: SimDisk;
-  readonly #name: string;
-  readonly #stored: StoredDatabase;
-  readonly #volume: Volume;
   #isClosed = false;
-  #pending: PendingWrite[] = [];
+  /** The unfinished writes. */
+  readonly #pending: { batch: Batch; resolve: () => void; reject: (failure: Error) => void }[] = [];
+  readonly #idle: (() => void)[] = [];
   /** End of the last pending write. Writes finish in the order of the calls. */
   #lastEndMs = 0;
-  #idle: (() => void)[] = [];
 
-  constructor(disk: SimDisk, name: string, stored: StoredDatabase, volume: Volume) {
-    this.#disk = disk;
-    this.#name = name;
-    this.#stored = stored;
-    this.#volume = volume;
-  }
+  constructor(
+    private readonly disk: SimDisk,
+    private readonly name: string,
+    private readonly stored: StoredDatabase,
+    private readonly volume: Volume,
+  ) {}
 
   get(key: Buffer): Buffer | undefined {
     this.#checkOpen();
-    return valueIn(this.#stored.visible, key);
+    return valueIn(this.stored.visible, key);
   }
 
   write(operations: Iterable<BatchOperation>): Promise<void> {
     this.#checkOpen();
     const batch = toBatch(operations);
-    this.#stored.unsynced.push(batch);
-    const nowMs = this.#disk.nowMs;
-    this.#lastEndMs = Math.max(this.#lastEndMs, nowMs + this.#disk.writeLatencyMs());
+    this.stored.unsynced.push(batch);
+    const nowMs = this.disk.nowMs;
+    this.#lastEndMs = Math.max(this.#lastEndMs, nowMs + this.disk.writeLatencyMs());
     return new Promise((resolve, reject) => {
       this.#pending.push({ batch, resolve, reject });
-      this.#disk.later(this.#lastEndMs - nowMs, 'disk sync', () => this.#finishNext());
+      this.disk.later(this.#lastEndMs - nowMs, 'disk sync', () => this.#finishNext());
     });
   }
 
   snapshot(): DatabaseView {
     this.#checkOpen();
-    return new SimView(this.#disk, this.#stored.visible.clone());
+    return new SimView(this.disk, this.stored.visible.clone());
   }
 
   writeTables(): Promise<void> {
@@ -239,7 +212,7 @@ class SimDatabase implements Database {
   /** Only lets time pass, because a simulated database has no obsolete data. */
   async compact(): Promise<void> {
     this.#checkOpen();
-    await this.#disk.delay(1, 'disk compaction');
+    await this.disk.delay(1, 'disk compaction');
   }
 
   bytesToCompact(): number {
@@ -250,22 +223,20 @@ class SimDatabase implements Database {
     this.#checkOpen();
     this.#isClosed = true;
     while (this.#pending.length > 0) await new Promise<void>((resolve) => this.#idle.push(resolve));
-    this.#stored.isOpen = false;
+    this.stored.isOpen = false;
   }
 
   /** Completes the oldest write. */
   #finishNext(): void {
-    const next = this.#pending.shift();
-    if (next === undefined) throw new Error('a write ended that had not begun');
-    const { batch, resolve, reject } = next;
+    const { batch, resolve, reject } = this.#pending.shift()!;
     const failure = this.#failureOf(batch);
     if (failure) {
       reject(failure);
     } else {
       batch.written = true;
-      applyBatch(this.#stored.visible, batch);
-      const batches = this.#stored.sync(batch);
-      this.#volume.observer?.onSynced(this.#name, batches);
+      applyBatch(this.stored.visible, batch);
+      const batches = this.stored.sync(batch);
+      this.volume.observer?.onSynced(this.name, batches);
       resolve();
     }
     if (this.#pending.length === 0) for (const wake of this.#idle.splice(0)) wake();
@@ -276,54 +247,48 @@ class SimDatabase implements Database {
    * Later ones fail without reaching it.
    */
   #failureOf(batch: Batch): Error | null {
-    const stored = this.#stored;
-    if (!stored.hasFailed && !this.#disk.takeRoom(sizeOf(batch))) {
+    const stored = this.stored;
+    if (!stored.hasFailed && !this.disk.takeRoom(sizeOf(batch))) {
       stored.hasFailed = true;
       stored.unsynced.splice(stored.unsynced.indexOf(batch), 1);
-      return this.#disk.full(this.#name);
+      return this.disk.full(this.name);
     }
     if (stored.hasFailed) {
       stored.unsynced.splice(stored.unsynced.indexOf(batch), 1);
-    } else if (this.#volume.failNextWrite) {
-      this.#volume.failNextWrite = false;
+    } else if (this.volume.failNextWrite) {
+      this.volume.failNextWrite = false;
       stored.hasFailed = true;
     }
     return stored.hasFailed
-      ? new SimDiskError(`write to ${this.#disk.path}/${this.#name} failed: EIO`, true)
+      ? new SimDiskError(`write to ${this.disk.path}/${this.name} failed: EIO`, true)
       : null;
   }
 
   #checkOpen(): void {
     if (this.#isClosed) {
-      throw new SimDiskError(`database ${this.#disk.path}/${this.#name} is closed`);
+      throw new SimDiskError(`database ${this.disk.path}/${this.name} is closed`);
     }
   }
 }
 
 class SimView implements DatabaseView {
-  readonly #disk: SimDisk;
-  readonly #pairs: Pairs;
-
-  constructor(disk: SimDisk, pairs: Pairs) {
-    this.#disk = disk;
-    this.#pairs = pairs;
-  }
+  constructor(
+    private readonly disk: SimDisk,
+    private readonly pairs: Pairs,
+  ) {}
 
   get(key: Buffer): Buffer | undefined {
-    return valueIn(this.#pairs, key);
+    return valueIn(this.pairs, key);
   }
 
-  async *pages(
-    range: ScanRange,
-    pageSize = 1_000,
-  ): AsyncIterable<readonly (readonly [Buffer, Buffer])[]> {
-    const pairs = this.#pairs.getRange(
+  async *pages(range: ScanRange, pageSize = 1_000) {
+    const pairs = this.pairs.getRange(
       range.gte.toString('latin1'),
       range.lt.toString('latin1'),
       false,
     );
     for (let start = 0; start < pairs.length; start += pageSize) {
-      await this.#disk.delay(0.1, 'disk scan');
+      await this.disk.delay(0.1, 'disk scan');
       const page = pairs.slice(start, start + pageSize);
       yield page.map(([key, value]) => [Buffer.from(key, 'latin1'), Buffer.from(value)] as const);
     }

@@ -35,38 +35,36 @@ const MAX_REPLAY_MS = 180_000;
  * message arrives.
  */
 export class Links {
-  faults: NetworkFaults;
   /** Number of calls of repairAll. */
   repairs = 0;
   /** Machines that accept no incoming connections. They can still connect to others. */
   readonly closedPorts = new Set<number>();
   /** For each of a link's two connections, the time until which it is busy sending its queue. */
   readonly busyUntilMs: Float64Array;
-  readonly #size: number;
-  readonly #random: SeededRandom;
   readonly #cut: Uint8Array;
   /** Time until which each link delivers nothing, in simulated milliseconds. */
   readonly #cloggedUntilMs: Float64Array;
 
-  constructor(size: number, random: SeededRandom, faults: NetworkFaults) {
-    this.#size = size;
-    this.#random = random;
-    this.faults = faults;
+  constructor(
+    private readonly size: number,
+    private readonly random: SeededRandom,
+    public faults: NetworkFaults,
+  ) {
     this.busyUntilMs = new Float64Array(2 * size * size);
     this.#cut = new Uint8Array(size * size);
     this.#cloggedUntilMs = new Float64Array(size * size);
   }
 
   cut(from: number, to: number): void {
-    this.#cut[from * this.#size + to] = 1;
+    this.#cut[from * this.size + to] = 1;
   }
 
   repair(from: number, to: number): void {
-    this.#cut[from * this.#size + to] = 0;
+    this.#cut[from * this.size + to] = 0;
   }
 
   isCut(from: number, to: number): boolean {
-    return this.#cut[from * this.#size + to] === 1;
+    return this.#cut[from * this.size + to] === 1;
   }
 
   /**
@@ -79,7 +77,7 @@ export class Links {
 
   /** Delays all messages of a link until `untilMs`. */
   clog(from: number, to: number, untilMs: number): void {
-    this.#cloggedUntilMs[from * this.#size + to] = untilMs;
+    this.#cloggedUntilMs[from * this.size + to] = untilMs;
   }
 
   /** Removes all cuts and clogs. The general `faults` still apply. */
@@ -92,8 +90,8 @@ export class Links {
 
   /** Cuts all links between the machines in `side` and the others, in both directions. */
   split(side: readonly number[]): void {
-    for (let from = 0; from < this.#size; from++) {
-      for (let to = 0; to < this.#size; to++) {
+    for (let from = 0; from < this.size; from++) {
+      for (let to = 0; to < this.size; to++) {
         if (side.includes(from) !== side.includes(to)) this.cut(from, to);
       }
     }
@@ -110,7 +108,7 @@ export class Links {
     bytes = 0,
     isForEntries = false,
   ): readonly number[] {
-    const random = this.#random;
+    const { random } = this;
     const { meanDelayMs, bytesPerMs, loss, duplication, replay, reorder } = this.faults;
     // The number of random draws does not depend on the result, because a cut link must not change
     // what happens to other messages.
@@ -119,12 +117,12 @@ export class Links {
     const isOvertaken = random.chance(reorder);
     let delayMs = 0.05 + random.exponential(meanDelayMs);
     if (this.isCut(from, to) || isLost) return [];
-    const queue = 2 * (from * this.#size + to) + Number(isForEntries);
+    const queue = 2 * (from * this.size + to) + Number(isForEntries);
     const sentMs = Math.max(nowMs, this.busyUntilMs[queue] as number) + bytes / bytesPerMs;
     this.busyUntilMs[queue] = sentMs;
     delayMs += sentMs - nowMs;
     if (isOvertaken) delayMs += random.real(0, MAX_OVERTAKEN_MS);
-    const cloggedForMs = (this.#cloggedUntilMs[from * this.#size + to] as number) - nowMs;
+    const cloggedForMs = (this.#cloggedUntilMs[from * this.size + to] as number) - nowMs;
     if (cloggedForMs > delayMs) delayMs = cloggedForMs + random.real(0, 1);
     if (!isDoubled) return [delayMs];
     const isReplayed = random.chance(replay);

@@ -8,21 +8,20 @@ import {
   encodeReply,
   type RpcName,
   type Rpcs,
+  rpcs,
 } from '../../transport/messages.js';
 import { isForEntries } from '../../transport/peer.js';
 import type { Links } from './links.js';
 import type { Machine, Scheduler } from './scheduler.js';
 
-/** Observes requests and replies when they are sent. */
-interface NetworkObserver {
-  onRequest(from: Machine, rpc: RpcName, args: object): void;
-  onReply(from: Machine, rpc: RpcName, args: object, reply: object): void;
-}
-
 export interface NetworkOptions {
   readonly scheduler: Scheduler;
   readonly links: Links;
-  readonly observer?: NetworkObserver;
+  /** Observes requests and replies when they are sent. */
+  readonly observer?: {
+    onRequest(from: Machine, rpc: RpcName, args: object): void;
+    onReply(from: Machine, rpc: RpcName, args: object, reply: object): void;
+  };
   /** Whether a request reaches the member on `to`. Default: it does. */
   readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
@@ -57,7 +56,6 @@ interface Call<N extends RpcName> {
  * request has no timeout: it ends with its reply, however late, or with its connection.
  */
 export class Network {
-  readonly #options: NetworkOptions;
   readonly #endpoints = new Map<MemberId, Endpoint>();
   /** The processes that compare their incarnations with those of their peers. */
   readonly #incarnations = new Map<
@@ -67,9 +65,7 @@ export class Network {
   /** Connections on which both processes have accepted each other. */
   readonly #connections = new Set<string>();
 
-  constructor(options: NetworkOptions) {
-    this.#options = options;
-  }
+  constructor(private readonly options: NetworkOptions) {}
 
   /** Sets the handler for requests to member `id`. */
   attach(id: MemberId, machine: Machine, handler: Handler | null): void {
@@ -89,32 +85,17 @@ export class Network {
   }
 
   /** Returns the transport for the process that currently runs on `machine`. */
-  transport(machine: Machine): Transport {
-    const boot = machine.boot;
-    return {
-      requestVote: (peer, args) => this.#call(machine, boot, peer, 'requestVote', args),
-      appendEntries: (peer, args) => this.#call(machine, boot, peer, 'appendEntries', args),
-      installSnapshot: (peer, args) => this.#call(machine, boot, peer, 'installSnapshot', args),
-      timeoutNow: (peer, args) => this.#call(machine, boot, peer, 'timeoutNow', args),
-      forwardProposals: (peer, args) => this.#call(machine, boot, peer, 'forwardProposals', args),
-      readIndex: (peer, args) => this.#call(machine, boot, peer, 'readIndex', args),
-      forwardRequest: (peer, args) => this.#call(machine, boot, peer, 'forwardRequest', args),
-      isDown: (peer) => this.#isDown(machine, boot, peer),
-    };
-  }
-
-  /** Returns the peer client for the process that currently runs on `machine`. */
-  peerClient(machine: Machine): PeerClient {
-    const boot = machine.boot;
-    return {
-      callPeer: (peer, args, timeoutMs) =>
-        this.#call(machine, boot, peer, 'callPeer', args, timeoutMs),
-    };
+  transport(machine: Machine): Transport & PeerClient {
+    const { boot } = machine;
+    return createTransport(
+      (...request) => this.#call(machine, boot, ...request),
+      (peer) => this.#isDown(machine, boot, peer),
+    );
   }
 
   /** A connection refusal takes as long as a message to arrive, and can be lost like one. */
   #isDown(from: Machine, boot: number, peer: MemberId): Promise<boolean> {
-    const { scheduler, links, silenceMs } = this.#options;
+    const { scheduler, links, silenceMs } = this.options;
     const endpoint = this.#endpoints.get(peer);
     return new Promise((resolve) => {
       const [delayMs] = endpoint
@@ -130,12 +111,12 @@ export class Network {
   #call<N extends RpcName>(
     from: Machine,
     boot: number,
-    peer: MemberId,
     rpc: N,
+    peer: MemberId,
     args: Rpcs[N]['args'],
     timeoutMs?: number,
   ): Promise<Rpcs[N]['reply'] | null> {
-    const { scheduler, silenceMs } = this.#options;
+    const { scheduler, silenceMs } = this.options;
     const endpoint = this.#endpoints.get(peer);
     return new Promise((resolve) => {
       if (!from.runs(boot)) return;
@@ -161,7 +142,7 @@ export class Network {
   }
 
   #send<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): void {
-    const { scheduler, links, observer, accepts } = this.#options;
+    const { scheduler, links, observer, accepts } = this.options;
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
     // The first message is sent when both ends have accepted the connection.
@@ -213,7 +194,7 @@ export class Network {
       return true;
     }
     const answer = callee.identity.credentialsFor(caller.id);
-    const { scheduler, links } = this.#options;
+    const { scheduler, links } = this.options;
     for (const delayMs of links.fate(to.index, from.index, scheduler.nowMs)) {
       scheduler.afterOn(from, boot, delayMs, 'refusal', () => caller.identity.accepts(answer));
     }
@@ -224,7 +205,7 @@ export class Network {
    * Calls the handler of the process that runs when the request arrives, and sends the reply back.
    */
   async #receive<N extends RpcName>(call: Call<N>, args: Rpcs[N]['args']): Promise<void> {
-    const { scheduler, links, observer } = this.#options;
+    const { scheduler, links, observer } = this.options;
     const { rpc, from } = call;
     const { machine, handler } = call.endpoint;
     const { boot } = machine;
@@ -250,6 +231,15 @@ export class Network {
       );
     }
   }
+}
+
+/** A transport that passes the requests of all RPCs to `send`. Only `callPeer` has a timeout. */
+export function createTransport(
+  send: (rpc: RpcName, peer: MemberId, args: never, timeoutMs: number) => Promise<unknown>,
+  isDown: Transport['isDown'] = async () => false,
+): Transport & PeerClient {
+  const methods = Object.keys(rpcs).map((rpc) => [rpc, send.bind(null, rpc as RpcName)]);
+  return { ...(Object.fromEntries(methods) as Transport & PeerClient), isDown };
 }
 
 function connectionOf(from: Machine, boot: number, to: Machine): string {

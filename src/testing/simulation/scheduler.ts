@@ -9,6 +9,8 @@ import type { SeededRandom } from './random.js';
 export class Machine {
   status: 'down' | 'up' | 'paused' = 'down';
   boot = 0;
+  /** The events that have arrived during its pause. */
+  backlog: SimEvent[] = [];
 
   constructor(
     /** Position in the cluster, from 0. */
@@ -28,6 +30,11 @@ export class Machine {
   /** Stops the process at once. */
   crash(): void {
     this.status = 'down';
+    this.backlog = [];
+  }
+
+  pause(): void {
+    if (this.status === 'up') this.status = 'paused';
   }
 
   /** Whether process `boot` is still running. */
@@ -74,12 +81,6 @@ class TurnChannel {
   }
 }
 
-export interface SchedulerOptions {
-  readonly random: SeededRandom;
-  /** Called before each event, if a trace is wanted. */
-  readonly trace?: (line: string) => void;
-}
-
 /**
  * Simulated time. Runs events in their order in time, one by one, each with all promise
  * continuations that it causes. Nothing depends on the real machine, so the seed determines the
@@ -91,36 +92,53 @@ export class Scheduler {
   /** Called after an event and all its continuations, with its machine. */
   afterEvent: (machine: Machine | null) => void = () => {};
   readonly #heap = new EventHeap();
-  readonly #random: SeededRandom;
-  readonly #trace: ((line: string) => void) | undefined;
-  /** Events that arrived for paused machines. */
-  readonly #backlog = new Map<Machine, SimEvent[]>();
   #sequence = 0;
   #callsOfThisEvent = 0;
   #running = false;
   #failure: Error | null = null;
 
-  constructor(options: SchedulerOptions) {
-    this.#random = options.random;
-    this.#trace = options.trace;
-  }
+  /** @param trace gets a line before each event */
+  constructor(
+    private readonly random: SeededRandom,
+    private readonly trace?: (line: string) => void,
+  ) {}
 
   /** Schedules an event that belongs to no machine, such as a fault or the action of a client. */
   after(delayMs: number, label: string, run: () => void): SimEvent {
-    return this.#push(delayMs, null, null, label, run);
+    return this.afterOn(null, null, delayMs, label, run);
   }
 
   /**
    * Schedules an event of process `boot` on `machine`. It does not happen if the process has ended.
    */
   afterOn(
-    machine: Machine,
-    boot: number,
+    machine: Machine | null,
+    boot: number | null,
     delayMs: number,
     label: string,
     run: () => void,
   ): SimEvent {
-    return this.#push(delayMs, machine, boot, label, run);
+    if (!(delayMs >= 0)) {
+      throw new RangeError(`delay of '${label}' is ${delayMs}, expected 0 or more milliseconds`);
+    }
+    if (++this.#callsOfThisEvent > MAX_CALLS_PER_EVENT) {
+      const failure = new Error(
+        `one event led to more than ${MAX_CALLS_PER_EVENT} others: '${label}' loops`,
+      );
+      this.fail(failure);
+      throw failure;
+    }
+    const event: SimEvent = {
+      timeMs: this.nowMs + delayMs,
+      tie: this.random.word(),
+      sequence: this.#sequence++,
+      machine,
+      boot,
+      label,
+      run,
+    };
+    this.#heap.push(event);
+    return event;
   }
 
   /**
@@ -128,27 +146,23 @@ export class Scheduler {
    * receives it.
    */
   arriveAt(machine: Machine, delayMs: number, label: string, run: () => void): SimEvent {
-    return this.#push(delayMs, machine, null, label, run);
+    return this.afterOn(machine, null, delayMs, label, run);
   }
 
   cancel(event: SimEvent): void {
     event.run = null;
   }
 
-  /** Runs the events that arrived during the pause of `machine` now, in their order. */
+  /** Ends the pause of `machine`, if any. The events that it has missed run now, in their order. */
   resume(machine: Machine): void {
-    const missed = this.#backlog.get(machine) ?? [];
-    this.#backlog.delete(machine);
+    if (machine.status !== 'paused') return;
+    machine.status = 'up';
+    const missed = machine.backlog.splice(0);
     for (const [position, event] of missed.entries()) {
       event.timeMs = this.nowMs;
       event.tie = position - missed.length;
       this.#heap.push(event);
     }
-  }
-
-  /** Discards the events that arrived during the pause of a process that has crashed. */
-  dropBacklog(machine: Machine): void {
-    this.#backlog.delete(machine);
   }
 
   /** Ends the run with `failure` after the current event. Only the first failure is kept. */
@@ -158,32 +172,32 @@ export class Scheduler {
 
   /** Adds a line to the trace. */
   note(text: string): void {
-    this.#trace?.(`${this.nowMs.toFixed(3).padStart(12)}  ${text}`);
+    this.trace?.(`${this.nowMs.toFixed(3).padStart(12)}  ${text}`);
   }
 
   get tracing(): boolean {
-    return this.#trace !== undefined;
+    return this.trace !== undefined;
   }
 
   /**
    * Runs events until `done` returns true (checked after each event), until simulated time
-   * `limitMs`, or until no event is left. Rejects with the error that an event threw or `fail`
-   * received.
+   * `limitMs`, or until no event is left. Resolves to whether `done` has returned true. Rejects with
+   * the error that an event threw or `fail` received.
    */
-  run(limitMs: number, done: () => boolean = () => false): Promise<'done' | 'limit' | 'idle'> {
+  run(limitMs: number, done: () => boolean = () => false): Promise<boolean> {
     if (this.#running) throw new Error('the scheduler is running already');
     this.#running = true;
     const turns = new TurnChannel();
-    return new Promise<'done' | 'limit' | 'idle'>((resolve, reject) => {
+    return new Promise<boolean>((resolve, reject) => {
       let last: SimEvent | null = null;
       let events = 0;
       const step = (): void => {
         try {
           if (last) this.afterEvent(last.machine);
           if (this.#failure) throw this.#failure;
-          if (done()) return resolve('done');
+          if (done()) return resolve(true);
           last = this.#next(limitMs);
-          if (last === null) return resolve(this.#heap.size === 0 ? 'idle' : 'limit');
+          if (last === null) return resolve(false);
           this.#happen(last);
         } catch (error) {
           reject(asError(error));
@@ -219,46 +233,14 @@ export class Scheduler {
       if (event.machine.status === 'down') continue;
       if (event.boot !== null && event.boot !== event.machine.boot) continue;
       if (event.machine.status === 'up') return event;
-      const backlog = this.#backlog.get(event.machine);
-      if (backlog) backlog.push(event);
-      else this.#backlog.set(event.machine, [event]);
+      event.machine.backlog.push(event);
     }
   }
 
   #happen(event: SimEvent): void {
     this.#callsOfThisEvent = 0;
-    if (this.#trace) this.note(`${event.machine?.name ?? '-'} ${event.label}`);
+    if (this.trace) this.note(`${event.machine?.name ?? '-'} ${event.label}`);
     event.run?.();
-  }
-
-  #push(
-    delayMs: number,
-    machine: Machine | null,
-    boot: number | null,
-    label: string,
-    run: () => void,
-  ): SimEvent {
-    if (!(delayMs >= 0)) {
-      throw new RangeError(`delay of '${label}' is ${delayMs}, expected 0 or more milliseconds`);
-    }
-    if (++this.#callsOfThisEvent > MAX_CALLS_PER_EVENT) {
-      const failure = new Error(
-        `one event led to more than ${MAX_CALLS_PER_EVENT} others: '${label}' loops`,
-      );
-      this.fail(failure);
-      throw failure;
-    }
-    const event: SimEvent = {
-      timeMs: this.nowMs + delayMs,
-      tie: this.#random.word(),
-      sequence: this.#sequence++,
-      machine,
-      boot,
-      label,
-      run,
-    };
-    this.#heap.push(event);
-    return event;
   }
 }
 
@@ -283,10 +265,6 @@ export interface SimEvent {
 /** A binary heap, earliest event first. */
 class EventHeap {
   #events: SimEvent[] = [];
-
-  get size(): number {
-    return this.#events.length;
-  }
 
   peek(): SimEvent | undefined {
     return this.#events[0];

@@ -21,9 +21,9 @@ const MAX_LOST_WRITES = 40;
 /** The content of one database on a disk. */
 export class StoredDatabase {
   /** Content that survives a power failure. */
-  synced: Pairs = newPairs();
+  synced: Pairs = new BTree();
   /** The content that readers see: `synced` and all later writes. */
-  visible: Pairs = newPairs();
+  visible: Pairs = new BTree();
   /** The writes that are not synced yet, in call order. A crash keeps a prefix of them. */
   unsynced: Batch[] = [];
   isOpen = false;
@@ -53,14 +53,12 @@ export class StoredDatabase {
       this.recent?.push({ before: this.synced.clone(), batch });
       applyBatch(this.synced, batch);
     }
-    if (this.recent && this.recent.length > MAX_LOST_WRITES) {
-      this.recent.splice(0, this.recent.length - MAX_LOST_WRITES);
-    }
+    this.recent?.splice(0, this.recent.length - MAX_LOST_WRITES);
   }
 
   /** Decides which writes survive a crash, and returns them. */
   crash(mode: CrashMode, random: SeededRandom): readonly Batch[] {
-    const certain = mode === 'kill' ? countWhile(this.unsynced, (batch) => batch.written) : 0;
+    const certain = mode === 'kill' ? this.unsynced.findLastIndex(({ written }) => written) + 1 : 0;
     const kept = this.unsynced.slice(0, certain + prefix(this.unsynced.length - certain, random));
     this.#keep(kept);
     this.close(this.synced);
@@ -106,16 +104,11 @@ export class StoredDatabase {
   }
 }
 
-/** A rename or the write of a small file. It happens at one moment between call and completion. */
-interface PendingChange {
-  readonly apply: () => void;
-}
-
 /** Observes what becomes durable on one machine. */
 export interface VolumeObserver {
   onSynced(database: string, batches: readonly Batch[]): void;
   /** Called after the disk has lost or changed durable data. */
-  onDamaged?(database: string, content: Pairs): void;
+  onDamaged(database: string, content: Pairs): void;
 }
 
 /** A copy of a whole disk, like the backup of a virtual machine. */
@@ -128,7 +121,8 @@ export interface VolumeImage {
 export class Volume {
   readonly databases = new Map<string, StoredDatabase>();
   readonly files = new Map<string, Buffer>();
-  readonly pendingChanges = new Set<PendingChange>();
+  /** Renames and writes of small files. Each happens at one moment between call and completion. */
+  readonly pendingChanges = new Set<() => void>();
   observer: VolumeObserver | null = null;
   /** No operation completes before this simulated time. */
   stalledUntilMs = 0;
@@ -145,8 +139,15 @@ export class Volume {
 
   constructor(readonly random: SeededRandom) {}
 
+  createDatabase(name: string): StoredDatabase {
+    const database = new StoredDatabase();
+    if (this.remembersWrites) database.recent = [];
+    this.databases.set(name, database);
+    return database;
+  }
+
   crash(mode: CrashMode): void {
-    for (const change of this.pendingChanges) if (this.random.chance(0.5)) change.apply();
+    for (const apply of this.pendingChanges) if (this.random.chance(0.5)) apply();
     this.pendingChanges.clear();
     this.failNextWrite = false;
     for (const [name, database] of this.databases) {
@@ -159,7 +160,7 @@ export class Volume {
   damage(name: string, damage: (database: StoredDatabase) => boolean): boolean {
     const database = this.databases.get(name);
     if (database === undefined || !damage(database)) return false;
-    this.observer?.onDamaged?.(name, database.synced);
+    this.observer?.onDamaged(name, database.synced);
     return true;
   }
 
@@ -177,11 +178,8 @@ export class Volume {
     for (const [name, content] of files) this.files.set(name, content);
     for (const name of this.databases.keys()) if (!databases.has(name)) this.databases.delete(name);
     for (const [name, content] of databases) {
-      const stored = new StoredDatabase();
-      if (this.remembersWrites) stored.recent = [];
-      stored.close(content.clone());
-      this.databases.set(name, stored);
-      this.observer?.onDamaged?.(name, stored.synced);
+      this.createDatabase(name).close(content.clone());
+      this.observer?.onDamaged(name, content);
     }
   }
 }
@@ -205,18 +203,9 @@ export function applyBatch(pairs: Pairs, batch: Batch): void {
   }
 }
 
-function newPairs(): Pairs {
-  return new BTree<string, Buffer>();
-}
-
 /** How many of `count` batches survive. Often none or all, because these cases reveal most bugs. */
 function prefix(count: number, random: SeededRandom): number {
   const kind = random.below(3);
   const some = random.below(count + 1);
   return kind === 0 ? 0 : kind === 1 ? count : some;
-}
-
-function countWhile<T>(items: readonly T[], holds: (item: T) => boolean): number {
-  const end = items.findIndex((item) => !holds(item));
-  return end === -1 ? items.length : end;
 }

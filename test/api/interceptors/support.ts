@@ -19,8 +19,7 @@ import type {
 } from '../../../src/rpc/handlers.js';
 import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { ManualClock } from '../../manual-clock.js';
-import type { TestCall } from '../auth/support.js';
-import { enableUsers, withToken } from '../auth/support.js';
+import { enableUsers, type TestCall, withToken } from '../auth/support.js';
 import { FakeMember } from '../fake-member.js';
 import { FakeStream } from '../services/watch-support.js';
 

@@ -108,25 +108,23 @@ class WatchedMember extends FakeMember {
   }
 
   put(key: string, value = ''): void {
-    this.driver.done(CommandKind.put, PutRequest.encode({ key, value: Buffer.from(value) }));
-    this.#applied();
+    this.#apply(CommandKind.put, PutRequest.encode({ key, value: Buffer.from(value) }));
   }
 
   remove(key: string, rangeEnd = ''): void {
-    this.driver.done(CommandKind.deleteRange, DeleteRangeRequest.encode({ key, rangeEnd }));
-    this.#applied();
+    this.#apply(CommandKind.deleteRange, DeleteRangeRequest.encode({ key, rangeEnd }));
   }
 
   compactAt(revision: number): void {
-    this.driver.done(CommandKind.compact, CompactionRequest.encode({ revision }));
-    this.#applied();
+    this.#apply(CommandKind.compact, CompactionRequest.encode({ revision }));
   }
 
   catchUp(): void {
     while (this.hub.hasWork) this.hub.catchUp();
   }
 
-  #applied(): void {
+  #apply(kind: CommandKind, request: Buffer): void {
+    this.driver.done(kind, request);
     this.revision = this.driver.machine.revision;
     this.hub.onApplied();
   }
@@ -154,22 +152,18 @@ export async function watchedMember() {
     };
     const listener = new WatchStream(stream, call, context);
     const ask = (request: object) => listener.onMessage(encodeRequest(request));
+    const exchange = (request: object) => {
+      ask(request);
+      return stream.lines();
+    };
     return {
       stream,
       listener,
       ask,
-      create: (request: object) => {
-        ask({ create_request: { key: Buffer.from('a'), ...request } });
-        return stream.lines();
-      },
-      cancel: (watch_id: number) => {
-        ask({ cancel_request: { watch_id } });
-        return stream.lines();
-      },
-      progress: () => {
-        ask({ progress_request: {} });
-        return stream.lines();
-      },
+      create: (request: object) =>
+        exchange({ create_request: { key: Buffer.from('a'), ...request } }),
+      cancel: (watch_id: number) => exchange({ cancel_request: { watch_id } }),
+      progress: () => exchange({ progress_request: {} }),
     };
   };
   return { member, clock, open, ...open() };

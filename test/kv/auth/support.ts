@@ -2,24 +2,49 @@ import assert from 'node:assert/strict';
 import { PermissionType } from '../../../src/kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../../src/kv/commands.js';
 import type { KvStateMachineOptions } from '../../../src/kv/state-machine.js';
-import {
-  AuthRoleAddRequest,
-  AuthRoleDeleteRequest,
-  AuthRoleGrantPermissionRequest,
-  AuthRoleRevokePermissionRequest,
-  AuthUserAddRequest,
-  AuthUserChangePasswordRequest,
-  AuthUserDeleteRequest,
-  AuthUserGrantRoleRequest,
-  AuthUserRevokeRoleRequest,
-} from '../../../src/rpc/generated/etcdserverpb.js';
+import * as api from '../../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from '../support.js';
 
-const TYPES = {
-  read: PermissionType.read,
-  write: PermissionType.write,
-  readwrite: PermissionType.readWrite,
-};
+const TYPES: Record<string, number> = { ...PermissionType, readwrite: PermissionType.readWrite };
+
+/** The operations and requests of the commands, by their first two words. */
+function parseCommands([name, second, key, rangeEnd]: string[]) {
+  const op = AuthOperation;
+  const options = { noPassword: second === 'nopassword' };
+  const perm = { permType: TYPES[second ?? ''], key, rangeEnd };
+  const commands: Record<string, [AuthOperation, Buffer]> = {
+    'auth enable': [op.enable, Buffer.alloc(0)],
+    'auth disable': [op.disable, Buffer.alloc(0)],
+    'user add': [
+      op.userAdd,
+      api.AuthUserAddRequest.encode({ name, options, hashedPassword: 'hash' }),
+    ],
+    'user delete': [op.userDelete, api.AuthUserDeleteRequest.encode({ name })],
+    'user passwd': [
+      op.userChangePassword,
+      api.AuthUserChangePasswordRequest.encode({ name, hashedPassword: second }),
+    ],
+    'user grant': [
+      op.userGrantRole,
+      api.AuthUserGrantRoleRequest.encode({ user: name, role: second }),
+    ],
+    'user revoke': [
+      op.userRevokeRole,
+      api.AuthUserRevokeRoleRequest.encode({ name, role: second }),
+    ],
+    'role add': [op.roleAdd, api.AuthRoleAddRequest.encode({ name })],
+    'role delete': [op.roleDelete, api.AuthRoleDeleteRequest.encode({ role: name })],
+    'role grant': [
+      op.roleGrantPermission,
+      api.AuthRoleGrantPermissionRequest.encode({ name, perm }),
+    ],
+    'role revoke': [
+      op.roleRevokePermission,
+      api.AuthRoleRevokePermissionRequest.encode({ role: name, key: second, rangeEnd: key }),
+    ],
+  };
+  return commands;
+}
 
 /** Changes users and roles with commands like those of etcdctl. */
 export class AuthDriver {
@@ -49,59 +74,8 @@ export class AuthDriver {
 
   /** `user add NAME`, `role grant ROLE read a b`, ... */
   do(line: string): string {
-    const [what = '', verb = '', first = '', second = '', ...range] = line.split(' ');
-    const [key = '', rangeEnd = ''] = range.map((text) => text.replace('~', '\0'));
-    const op = AuthOperation;
-    switch (`${what} ${verb}`) {
-      case 'auth enable':
-        return this.operation(op.enable, Buffer.alloc(0));
-      case 'auth disable':
-        return this.operation(op.disable, Buffer.alloc(0));
-      case 'user add':
-        return this.operation(
-          op.userAdd,
-          AuthUserAddRequest.encode({
-            name: first,
-            options: { noPassword: second === 'nopassword' },
-            hashedPassword: 'hash',
-          }),
-        );
-      case 'user delete':
-        return this.operation(op.userDelete, AuthUserDeleteRequest.encode({ name: first }));
-      case 'user passwd':
-        return this.operation(
-          op.userChangePassword,
-          AuthUserChangePasswordRequest.encode({ name: first, hashedPassword: second }),
-        );
-      case 'user grant':
-        return this.operation(
-          op.userGrantRole,
-          AuthUserGrantRoleRequest.encode({ user: first, role: second }),
-        );
-      case 'user revoke':
-        return this.operation(
-          op.userRevokeRole,
-          AuthUserRevokeRoleRequest.encode({ name: first, role: second }),
-        );
-      case 'role add':
-        return this.operation(op.roleAdd, AuthRoleAddRequest.encode({ name: first }));
-      case 'role delete':
-        return this.operation(op.roleDelete, AuthRoleDeleteRequest.encode({ role: first }));
-      case 'role grant': {
-        const perm = { permType: TYPES[second as keyof typeof TYPES], key, rangeEnd };
-        return this.operation(
-          op.roleGrantPermission,
-          AuthRoleGrantPermissionRequest.encode({ name: first, perm }),
-        );
-      }
-      case 'role revoke':
-        return this.operation(
-          op.roleRevokePermission,
-          AuthRoleRevokePermissionRequest.encode({ role: first, key: second, rangeEnd: key }),
-        );
-      default:
-        return assert.fail(line);
-    }
+    const [what, verb, ...words] = line.replaceAll('~', '\0').split(' ');
+    return this.operation(...(parseCommands(words)[`${what} ${verb}`] ?? assert.fail(line)));
   }
 
   done(...lines: readonly string[]): void {

@@ -1,3 +1,4 @@
+import { messages } from '../../wire/etcd-messages.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -10,7 +11,7 @@ import {
   PutRequest,
   TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
-import { Driver, loadProtocol } from '../../kv/support.js';
+import { Driver } from '../../kv/support.js';
 
 /*
  * Random writes, compactions, snapshots and slow readers. The events of every watch are compared
@@ -18,7 +19,7 @@ import { Driver, loadProtocol } from '../../kv/support.js';
  * values, and an error when the history is compacted.
  */
 
-const eventType = (await loadProtocol())('mvccpb.Event');
+const eventType = messages.Event;
 
 interface Fact {
   readonly revision: number;

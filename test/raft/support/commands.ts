@@ -1,416 +1,280 @@
+import assert from 'node:assert/strict';
 import { changeConfiguration } from '../../../src/raft/membership.js';
-import type { Configuration, MemberId, Term } from '../../../src/raft/messages.js';
-import { RaftNode } from '../../../src/raft/node.js';
-import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
-import type { Raft } from '../../../src/raft/raft.js';
-import { ProposalClient, ReadClient, TransferClient } from './clients.js';
+import type { Configuration } from '../../../src/raft/messages.js';
 import type { Cluster } from './cluster.js';
-import { describeMember, describeMessage, describeProgress, drawLog } from './describe.js';
+import { describeLog, describeMember, describeMessage, select, selector } from './describe.js';
 import type { Member } from './member.js';
-import { parseSelector } from './selector.js';
+import type { Message } from './network.js';
+import { EMPTY_STATE } from './toy-machine.js';
 
-/** The arguments of a command, and the function that adds to its output. */
-interface Scene {
+/** A line of a scenario. scenarios/README.md describes the commands. */
+export interface Scene {
   readonly cluster: Cluster;
-  readonly words: readonly string[];
+  /** The arguments, apart from those of the form `name=value`. */
+  readonly words: string[];
+  readonly settings: URLSearchParams;
+  /** Adds a line to the output. */
   readonly see: (line: string) => void;
 }
 
-export type Command = (scene: Scene) => void | Promise<void>;
+type Command = (scene: Scene) => unknown;
 
 /** Timeout of client requests, unless the script contains `timeout=MS`. */
 const TIMEOUT_MS = 60_000;
 
-/** Commands that are permitted before the members start. */
-export const drawing: { readonly [name: string]: Command } = {
-  log({ cluster, words }) {
-    const [name = '', ...rest] = words;
-    const member = cluster.member(name);
-    const terms = rest.filter((word) => /^\d+$/.test(word)).map(Number);
-    const [index = 0, term = 0] = (valueOf(rest, 'snapshot') ?? '0@0').split('@').map(Number);
-    cluster.drawLog(member, terms, { index, term });
-    const currentTerm: Term = Number(valueOf(rest, 'term') ?? member.disk.hardState.currentTerm);
-    const vote = valueOf(rest, 'vote');
-    member.disk.hardState = {
-      currentTerm,
-      votedFor: vote === undefined ? null : cluster.member(vote).id,
-    };
-  },
-  option({ cluster, words }) {
-    const [name = '', value = '', ...names] = words;
-    if (name !== 'chunkBytes' && !(name in defaultRaftOptions)) {
-      throw new Error(`there is no option ${name}`);
-    }
-    for (const member of membersOf(cluster, names)) {
-      if (name === 'chunkBytes') {
-        member.volume.chunkBytes = Number(value);
-      } else {
-        Object.assign(cluster.optionsOf(member), {
-          [name as keyof RaftOptions]: JSON.parse(value) as unknown,
-        });
-      }
-    }
-  },
-};
-
-const time: { readonly [name: string]: Command } = {
-  draw({ cluster, words }) {
-    const [name = '', ...draws] = words;
-    cluster.member(name).draws.push(...draws.map(Number));
-  },
-  async advance({ cluster, words }) {
-    const [ms = '', ...names] = words;
-    await cluster.advance(Number(ms), membersOf(cluster, names));
-  },
-  async pause({ cluster, words }) {
-    const [name = '', ms = ''] = words;
-    await cluster.pause(cluster.member(name), Number(ms));
-  },
-  async run({ cluster, words }) {
-    await cluster.run(Number(words[0]));
-  },
-  async settle({ cluster }) {
-    await cluster.settle();
-  },
-  async campaign({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) await cluster.campaign(member);
-  },
-  async elect({ cluster, words, see }) {
-    for (const member of membersOf(cluster, words)) {
-      await cluster.elect(member);
-      see(describeMember(cluster, member, ['role', 'term']));
-    }
-  },
-};
-
-const turns: { readonly [name: string]: Command } = {
-  'begin-turn'({ cluster }) {
-    cluster.isTurnHeld = true;
-  },
-  async 'end-turn'({ cluster }) {
-    cluster.isTurnHeld = false;
-    await cluster.drain();
-  },
-  'forgive-broken-invariants'({ cluster }) {
-    cluster.isForgiving = true;
-  },
-};
-
-const network: { readonly [name: string]: Command } = {
-  async deliver({ cluster, words }) {
-    if (words.length === 0) return cluster.deliverAll();
-    const { matches, pick } = parseSelector(cluster, words);
-    const picked = pick(cluster.network.messages.filter(matches));
-    if (picked.length === 0) throw new Error('there is no such message to deliver');
-    for (const message of picked) await cluster.deliver(message);
-  },
-  async exchange({ cluster, words }) {
-    const { matches } = parseSelector(cluster, words);
-    await cluster.deliverAll(({ call, ...message }) => {
-      const request = { ...message, call, isReply: false, from: call.from, to: call.to };
-      return matches(request);
-    });
-  },
-  async drop({ cluster, words }) {
-    const { matches, pick } = parseSelector(cluster, words);
-    for (const message of pick(cluster.network.messages.filter(matches))) {
-      cluster.network.drop(message);
-    }
-    await cluster.drain();
-  },
-  duplicate({ cluster, words }) {
-    const { matches, pick } = parseSelector(cluster, words);
-    const picked = pick(cluster.network.messages.filter(matches));
-    if (picked.length === 0) throw new Error('there is no such message to duplicate');
-    for (const message of picked) cluster.network.duplicate(message);
-  },
-  damage({ cluster, words }) {
-    const { matches, pick } = parseSelector(cluster, words);
-    const [message] = pick(cluster.network.messages.filter(matches));
-    if (!message) throw new Error('there is no such message to damage');
-    const position = message.bytes.length - 1; // of the data, in a snapshot chunk
-    message.bytes.writeUInt8(message.bytes.readUInt8(position) ^ 1, position);
-  },
-  async cut({ cluster, words }) {
-    for (const word of words) {
-      const [from = '', to = ''] = word.split('->');
-      cluster.cut(cluster.member(from), cluster.member(to));
-    }
-    await cluster.drain();
-  },
-  async isolate({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) cluster.isolate(member);
-    await cluster.drain();
-  },
-  heal({ cluster }) {
-    cluster.heal();
-  },
-};
-
-const machines: { readonly [name: string]: Command } = {
-  async crash({ cluster, words }) {
-    const written = Number(valueOf(words, 'written') ?? 0);
-    for (const member of membersOf(cluster, words)) cluster.crash(member, written);
-    await cluster.drain();
-  },
-  async restart({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) {
-      if (member.node) cluster.crash(member);
-      await cluster.start(member);
-    }
-  },
-  'hold-saves'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.disk.isHolding = true;
-  },
-  async 'complete-saves'({ cluster, words }) {
-    const [name = '', count = '1'] = words;
-    cluster.member(name).disk.complete(Number(count));
-    await cluster.drain();
-  },
-  async 'release-saves'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) {
-      member.disk.isHolding = false;
-      member.disk.complete();
-    }
-    await cluster.drain();
-  },
-  async 'break-disk'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) {
-      member.disk.isBroken = true;
-      member.disk.complete();
-    }
-    await cluster.drain();
-  },
-  'hold-apply'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.volume.applying.isHeld = true;
-  },
-  async 'release-apply'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.volume.applying.release();
-    await cluster.drain();
-  },
-  'hold-chunks'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.volume.receiving.isHeld = true;
-  },
-  async 'release-chunks'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.volume.receiving.release();
-    await cluster.drain();
-  },
-  watch({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.machine!.isWatched = true;
-  },
-  'break-snapshots'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.volume.isUnreadable = true;
-  },
-  'damage-machine'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) {
-      member.volume.isUnreadable = true;
-      member.up.requestSnapshot();
-    }
-  },
-  /** Replaces the disk of a stopped member by a given one. */
-  image({ cluster, words, see }) {
-    if (cluster.member(words[0] ?? '').node) throw new Error(`${words[0]} is running`);
-    return drawing['log']?.({ cluster, words, see });
-  },
-  /**
-   * Replaces the disk of a stopped member by an empty one. The member then starts like a new one.
-   */
-  wipe({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.wipe();
-  },
-  'snapshot-disk'({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) member.takeDiskSnapshot();
-  },
-  async 'roll-back'({ cluster, words }) {
-    const members = membersOf(cluster, words);
-    for (const member of members) if (member.node) cluster.crash(member);
-    for (const member of members) member.rollBackDisk();
-    for (const member of members) await cluster.start(member);
-  },
-  rewind({ cluster, words: [name = '', index = ''] }) {
-    cluster.member(name).rewind(Number(index));
-  },
-  /** Removes the last log entries from the disk of a stopped member. */
-  'lose-entries'({ cluster, words }) {
-    const [name = '', count = '1'] = words;
-    cluster.member(name).loseEntries(Number(count));
-  },
-  async compact({ cluster, words }) {
-    for (const member of membersOf(cluster, words)) await cluster.compact(member);
-  },
-};
-
-const clients: { readonly [name: string]: Command } = {
-  async propose({ cluster, words }) {
-    const [name = '', ...payloads] = words;
-    const timeout = Number(valueOf(words, 'timeout') ?? TIMEOUT_MS);
-    for (const payload of payloads.filter((word) => !word.includes('='))) {
-      cluster.clients.push(new ProposalClient(payload, cluster.member(name), timeout));
-    }
-    await cluster.drain();
-  },
-  async read({ cluster, words }) {
-    const [name = '', label = ''] = words;
-    const timeout = Number(valueOf(words, 'timeout') ?? TIMEOUT_MS);
-    const { highestCommit } = cluster.invariants;
-    const onIndex = (index: number): void =>
-      cluster.invariants.onRead(cluster.member(name), index, highestCommit);
-    cluster.clients.push(new ReadClient(label, cluster.member(name), timeout, onIndex));
-    await cluster.drain();
-  },
-  async transfer({ cluster, words }) {
-    const [from = '', target] = words;
-    const successor = target === undefined ? null : cluster.member(target);
-    cluster.clients.push(new TransferClient(cluster.member(from), successor));
-    await cluster.drain();
-  },
-};
-
-const membership: { readonly [name: string]: Command } = {
-  async change({ cluster, words, see }) {
-    await change(cluster, words, see);
-  },
-  async voters({ cluster, words, see }) {
-    const [name = '', ...names] = words;
-    const outcome = requestVoters(cluster.raft(name), membersOf(cluster, names));
-    if (typeof outcome === 'string') see(`${name}: does not change the voters, ${outcome}`);
-    await cluster.drain();
-  },
-};
-
-const looks: { readonly [name: string]: Command } = {
-  show({ cluster, words, see }) {
-    const names = cluster.all.map((member) => member.name);
-    const members = membersOf(
-      cluster,
-      words.filter((word) => names.includes(word)),
-    );
-    const aspects = words.filter((word) => !names.includes(word));
-    for (const member of members) see(describeMember(cluster, member, aspects));
-  },
-  log({ cluster, words, see }) {
-    for (const member of membersOf(cluster, words)) {
-      if (!member.node) {
-        see(`${member.name}: down`);
-        continue;
-      }
-      const { log } = RaftNode.inspect(member.up);
-      const terms = log.between(log.firstIndex, log.lastIndex).map((entry) => entry.term);
-      see(`${member.name}: ${drawLog({ marker: log.marker, terms })}`);
-    }
-  },
-  disk({ cluster, words, see }) {
-    for (const { name, disk } of membersOf(cluster, words)) {
-      const { hardState, snapshot, entries, pending } = disk;
-      const drawn = drawLog({ marker: snapshot, terms: entries.map((entry) => entry.term) });
-      const { currentTerm, votedFor } = hardState;
-      see(`${name}: term=${currentTerm} vote=${cluster.nameOf(votedFor)} log ${drawn}`);
-      for (const label of pending) see(`  waits: ${label}`);
-    }
-  },
-  applied({ cluster, words, see }) {
-    for (const { name, applied } of membersOf(cluster, words)) {
-      see(`${name}: ${applied.join(' ') || 'nothing'}`);
-    }
-  },
-  progress({ cluster, words, see }) {
-    for (const member of membersOf(cluster, words)) {
-      for (const line of describeProgress(cluster, member)) see(line);
-    }
-  },
-  messages({ cluster, words, see }) {
-    const { matches } = parseSelector(cluster, words);
-    const lines = cluster.network.messages.filter(matches).map(describeMessage);
-    for (const line of lines.length > 0 ? lines : ['no messages']) see(line);
-  },
-  sent({ cluster, words, see }) {
-    const { matches } = parseSelector(cluster, words);
-    see(`${words.join(' ')}: ${cluster.sent.filter(matches).length} sent`);
-  },
-  outcomes({ cluster, words, see }) {
-    for (const { line } of cluster.clients) {
-      if (
-        words.length === 0 ||
-        words.some((word) => line.startsWith(`${word}:`) || line.startsWith(`${word} `))
-      ) {
-        see(line);
-      }
-    }
-  },
-};
-
-export const commands: { readonly [name: string]: Command } = {
-  ...time,
-  ...turns,
-  ...network,
-  ...machines,
-  ...clients,
-  ...membership,
-  ...looks,
-};
-
 /** The named members, or all. */
-function membersOf(cluster: Cluster, words: readonly string[]): Member[] {
-  const names = words.filter((word) => !word.includes('='));
+function findMembers(cluster: Cluster, names: string[]): Member[] {
   return names.length > 0 ? names.map((name) => cluster.member(name)) : cluster.all;
 }
 
-function valueOf(words: readonly string[], name: string): string | undefined {
-  return words.find((word) => word.startsWith(`${name}=`))?.slice(name.length + 1);
+/** A command for the named members, or for all. */
+function each(run: (member: Member, scene: Scene) => unknown): Command {
+  return async (scene) => {
+    for (const member of findMembers(scene.cluster, scene.words)) {
+      const running = run(member, scene);
+      // Without a promise, all members are affected at the same moment.
+      if (running instanceof Promise) await running;
+    }
+  };
 }
 
-/** `add` adds a voter, `learn` a learner. Shows the reason if the leader rejects the change. */
-async function change(
-  cluster: Cluster,
-  words: readonly string[],
-  see: (line: string) => void,
-): Promise<void> {
-  const [name = '', what = '', subject = ''] = words;
-  const raft = RaftNode.inspect(cluster.member(name).up);
-  const outcome = requestChange(raft, what, cluster.member(subject));
-  if (typeof outcome === 'string') see(`${name}: does not ${what} ${subject}, ${outcome}`);
-  await cluster.drain();
+/** A command for the member that its first word names. It gets the other words. */
+function one(run: (member: Member, scene: Scene) => unknown): Command {
+  return ({ words: [name, ...words], ...scene }) =>
+    run(scene.cluster.member(name), { ...scene, words });
 }
 
-/** Requests a membership change from a member, which may not be the leader. */
-function requestChange(
-  raft: Raft,
-  what: string,
-  { id, name }: Member,
-): ReturnType<typeof changeConfiguration> {
-  return changeConfiguration(
-    raft,
-    changed(raft.configuration, what, id),
-    Buffer.from(`${what}:${name}`),
-  );
+/** A command for the selected messages. There must be some. */
+function eachMessage(run: (message: Message, cluster: Cluster) => unknown): Command {
+  return async ({ cluster, words }) => {
+    const messages = select(cluster, words);
+    assert.ok(messages.length > 0, 'there is no such message');
+    for (const message of messages) await run(message, cluster);
+  };
 }
 
-/** Begins a joint change. The other members of the configuration become learners. */
-function requestVoters(
-  raft: Raft,
-  members: readonly Member[],
-): ReturnType<typeof changeConfiguration> {
-  const { voters: outgoingVoters, learners } = raft.configuration;
-  const voters = members.map(({ id }) => id).sort(ascending);
-  const others = [...outgoingVoters, ...learners].filter((id) => !voters.includes(id));
-  return changeConfiguration(
-    raft,
-    { voters, learners: others.sort(ascending), outgoingVoters },
-    Buffer.from(`voters:${members.map(({ name }) => name).join()}`),
-  );
-}
+const image = one((member, { cluster, words, settings }) => {
+  assert.equal(member.node, null);
+  const [index, term] = settings.get('snapshot')?.split('@').map(Number) ?? [];
+  member.drawLog(words.map(Number), { index, term });
+  const vote = settings.get('vote');
+  member.disk.hardState = {
+    currentTerm: Number(settings.get('term') ?? member.disk.hardState.currentTerm),
+    votedFor: vote ? cluster.member(vote).id : null,
+  };
+});
 
-function ascending(a: MemberId, b: MemberId): number {
-  return a < b ? -1 : 1;
-}
-
-function changed({ voters, learners }: Configuration, what: string, id: MemberId): Configuration {
-  const others = (ids: readonly MemberId[]): MemberId[] => ids.filter((each) => each !== id);
-  const one = (ids: readonly MemberId[]): MemberId[] => [...others(ids), id].sort(ascending);
-  if (what === 'add' || what === 'promote') {
-    return { voters: one(voters), learners: others(learners) };
+function option({ cluster, words: [name = '', value = '', ...names] }: Scene): void {
+  for (const { machine, options } of findMembers(cluster, names)) {
+    const target = name === 'chunkBytes' ? machine : options;
+    assert.ok(name in target, `there is no option ${name}`);
+    Reflect.set(target, name, JSON.parse(value));
   }
-  if (what === 'learn') return { voters, learners: one(learners) };
-  if (what === 'remove') return { voters: others(voters), learners: others(learners) };
-  throw new Error(`'${what}' is no change: expected add, learn, promote or remove`);
+}
+
+/** The commands that are permitted before the members start. */
+export const PREPARATIONS: Record<string, Command> = { log: image, option };
+
+export const COMMANDS: Record<string, Command> = {
+  option,
+
+  // Time
+  draw: one(({ draws }, { words }) => draws.push(...words.map(Number))),
+  advance: ({ cluster, words: [ms, ...names] }) =>
+    cluster.advance(Number(ms), findMembers(cluster, names)),
+  pause: one((member, { cluster, words }) => cluster.pause(member, Number(words[0]))),
+  run: ({ cluster, words }) => cluster.run(Number(words[0])),
+  settle: ({ cluster }) => cluster.settle(),
+  campaign: each((member, { cluster }) => cluster.campaign(member)),
+  elect: each(async (member, { cluster, see }) => {
+    await cluster.elect(member);
+    see(describeMember(cluster, member, ['role', 'term']));
+  }),
+  'begin-turn': ({ cluster }) => (cluster.isTurnHeld = true),
+  'end-turn': ({ cluster }) => (cluster.isTurnHeld = false),
+
+  // Messages
+  deliver: (scene) => (scene.words.length > 0 ? deliver(scene) : scene.cluster.deliverAll()),
+  exchange({ cluster, words }) {
+    const matches = selector(cluster, words);
+    return cluster.deliverAll((message) =>
+      matches({ ...message, ...message.call, isReply: false }),
+    );
+  },
+  drop({ cluster, words }) {
+    for (const message of select(cluster, words)) cluster.network.drop(message);
+  },
+  duplicate: eachMessage((message, { network }) => network.duplicate(message)),
+  // In a snapshot chunk, the last byte belongs to the data.
+  damage: eachMessage(({ bytes }) => (bytes[bytes.length - 1]! ^= 1)),
+  cut({ cluster, words }) {
+    for (const [from, to] of words.map((word) => word.split('->'))) {
+      cluster.network.cut(cluster.member(from), cluster.member(to));
+    }
+  },
+  isolate: each((member, { cluster }) => cluster.isolate(member)),
+  heal: ({ cluster }) => cluster.network.heal(),
+
+  // Machines
+  crash: each((member, { cluster, settings }) =>
+    cluster.crash(member, Number(settings.get('written'))),
+  ),
+  restart: each((member, { cluster }) => cluster.restart(member)),
+  image,
+  'hold-saves': each(({ disk }) => (disk.isHolding = true)),
+  'complete-saves': one(({ disk }, { words }) => disk.complete(Number(words[0] ?? 1))),
+  'release-saves': each(({ disk }) => {
+    disk.isHolding = false;
+    disk.complete();
+  }),
+  'hold-apply': each(({ machine }) => (machine.applying.isHeld = true)),
+  'release-apply': each(({ machine }) => machine.applying.release()),
+  'hold-chunks': each(({ machine }) => (machine.receiving.isHeld = true)),
+  'release-chunks': each(({ machine }) => machine.receiving.release()),
+  watch: each(({ machine }) => (machine.isWatched = true)),
+  'break-snapshots': each(({ machine }) => (machine.isUnreadable = true)),
+  'damage-machine': each(({ machine, up }) => {
+    machine.isUnreadable = true;
+    up.requestSnapshot();
+  }),
+  wipe: each((member) => {
+    member.drawLog([]);
+    member.disk.snapshot = { index: 0, term: 0, configuration: { voters: [], learners: [] } };
+    member.machine.durable = EMPTY_STATE;
+  }),
+  'lose-entries': one(({ disk }, { words }) => disk.entries.splice(-Number(words[0]))),
+  'snapshot-disk': each((member) => member.takeDiskSnapshot()),
+  async 'roll-back'({ cluster, words }) {
+    const members = findMembers(cluster, words);
+    for (const member of members) {
+      cluster.crash(member);
+      member.rollBack();
+    }
+    await cluster.start(members);
+  },
+  rewind: one((member, { words }) => member.rewind(Number(words[0]))),
+  compact: each((member, { cluster }) => cluster.compact(member)),
+  'forgive-broken-invariants': ({ cluster }) => (cluster.isForgiving = true),
+
+  // Clients
+  /** The reply has the index of the entry. Only the state machine shows whether it is committed. */
+  propose: one((member, scene) => {
+    for (const payload of scene.words) {
+      const { client, deadline } = addClient(scene, member, payload);
+      member.up.propose(Buffer.from(payload), deadline, (outcome) => {
+        let reply: string = outcome.kind;
+        if (outcome.kind === 'appended') reply += ` ${outcome.index}@${outcome.term}`;
+        if (outcome.kind === 'refused') reply += `, ${outcome.error.message}`;
+        client.reply = client.reply === 'waiting' ? reply : `${client.reply}, and then ${reply}`;
+      });
+    }
+  }),
+  /** Requests an index, waits until it is applied, and then reads the state machine. */
+  read: one((member, scene) => {
+    const { cluster, words } = scene;
+    const { client, deadline } = addClient(scene, member, words.join());
+    const raft = cluster.raft(member.name);
+    const { highestCommit } = cluster.invariants;
+    member.up.readIndex(deadline, (index) => {
+      client.reply = index === null ? 'failed' : `waits until ${index} is applied`;
+      if (index === null) return;
+      cluster.invariants.onRead(member, index, highestCommit);
+      raft.spawn(async () => {
+        while (raft.lastApplied < index && !raft.stopped) await raft.applied.wait();
+        if (!raft.stopped) client.reply = `read at ${index}: ${describeApplied(member)}`;
+      });
+    });
+  }),
+  transfer: one((member, scene) => {
+    const [target] = scene.words;
+    const { client } = addClient(scene, member, `${member.name} to ${target ?? 'anybody'}`);
+    member.up.transferLeadership(target ? scene.cluster.member(target).id : undefined).then(
+      () => (client.reply = 'done'),
+      ({ message }: Error) => (client.reply = `failed, ${message}`),
+    );
+  }),
+
+  // Membership
+  change: one((member, scene) => {
+    const [what = '', subject] = scene.words;
+    assert.match(what, /^(add|learn|promote|remove)$/);
+    const { id } = scene.cluster.member(subject);
+    const { voters, learners } = member.up.status.configuration;
+    const update = (ids: readonly bigint[], isIn: boolean) =>
+      selectIds(scene, (other) => (other === id ? isIn : ids.includes(other)));
+    change(scene, member, `${what} ${subject}`, `${what}:${subject}`, {
+      voters: what === 'learn' ? voters : update(voters, what !== 'remove'),
+      learners: update(learners, what === 'learn'),
+    });
+  }),
+  voters: one((member, scene) => {
+    const { voters: outgoingVoters, learners } = member.up.status.configuration;
+    const voters = selectIds(scene, (id) => scene.words.includes(scene.cluster.formatId(id)));
+    const members = [...outgoingVoters, ...learners];
+    change(scene, member, 'change the voters', `voters:${scene.words.join()}`, {
+      voters,
+      learners: selectIds(scene, (id) => members.includes(id) && !voters.includes(id)),
+      outgoingVoters,
+    });
+  }),
+
+  // Output
+  show({ cluster, words, see }) {
+    const names = words.filter((word) => cluster.all.some(({ name }) => name === word));
+    const fields = words.filter((word) => !names.includes(word));
+    if (fields.length === 0) fields.push('role', 'term', 'commit', 'applied');
+    for (const member of findMembers(cluster, names)) see(describeMember(cluster, member, fields));
+  },
+  log: each(({ name, raft }, { see }) => {
+    const log = raft?.log;
+    const drawn = log && describeLog(log.marker, log.between(log.firstIndex, log.lastIndex));
+    see(`${name}: ${drawn ?? 'down'}`);
+  }),
+  disk: each(({ name, disk: { hardState, snapshot, entries, pending } }, { cluster, see }) => {
+    const vote = cluster.formatId(hardState.votedFor);
+    see(
+      `${name}: term=${hardState.currentTerm} vote=${vote} log ${describeLog(snapshot, entries)}`,
+    );
+    for (const { label } of pending) see(`  waits: ${label}`);
+  }),
+  applied: each((member, { see }) => see(`${member.name}: ${describeApplied(member)}`)),
+  progress: each(({ name }, { cluster, see }) => {
+    for (const [id, peer] of cluster.raft(name).progress) {
+      const numbers = `match=${peer.matchIndex} next=${peer.nextIndex} inflight=${peer.inflight}`;
+      const left = peer.leftAt === null ? '' : ' left';
+      see(`${name} of ${cluster.formatId(id)}: ${peer.mode} ${numbers}${left}`);
+    }
+  }),
+  messages: ({ cluster, words, see }) =>
+    see(select(cluster, words).map(describeMessage).join('\n') || 'no messages'),
+  sent: ({ cluster, words, see }) =>
+    see(`${words.join(' ')}: ${cluster.network.sent.filter(selector(cluster, words)).length} sent`),
+  outcomes({ cluster, words, see }) {
+    for (const { name, reply } of cluster.clients) {
+      if (words.length === 0 || words.includes(name.split(' ')[0]!)) see(`${name}: ${reply}`);
+    }
+  },
+};
+
+const deliver = eachMessage((message, cluster) => cluster.deliver(message));
+
+function describeApplied({ applied }: Member): string {
+  return applied.join(' ') || 'nothing';
+}
+
+function addClient({ cluster, settings }: Scene, member: Member, name: string) {
+  const client = { name, member, reply: 'waiting' };
+  cluster.clients.push(client);
+  return { client, deadline: member.clock.now() + Number(settings.get('timeout') ?? TIMEOUT_MS) };
+}
+
+/** In ascending order. */
+function selectIds({ cluster }: Scene, isSelected: (id: bigint) => boolean): bigint[] {
+  return cluster.all.map(({ id }) => id).filter(isSelected);
+}
+
+/** Requests a change from a member, which may not be the leader. Shows the reason of a refusal. */
+function change(scene: Scene, { name }: Member, what: string, payload: string, to: Configuration) {
+  const outcome = changeConfiguration(scene.cluster.raft(name), to, Buffer.from(payload));
+  if (typeof outcome === 'string') scene.see(`${name}: does not ${what}, ${outcome}`);
 }

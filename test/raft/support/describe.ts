@@ -1,170 +1,127 @@
-import type {
-  AppendEntriesArgs,
-  ForwardProposalsArgs,
-  ForwardProposalsReply,
-  InstallSnapshotArgs,
-  InstallSnapshotReply,
-  LogEntry,
-  RequestVoteArgs,
-} from '../../../src/raft/messages.js';
-import type {
-  AppendEntriesReply,
-  ReadIndexReply,
-  RequestVoteReply,
-} from '../../../src/raft/messages.js';
-import { RaftNode } from '../../../src/raft/node.js';
-import { decodeArgs, decodeReply } from '../../../src/transport/messages.js';
+import assert from 'node:assert/strict';
+import { decodeArgs, decodeReply, type Rpcs } from '../../../src/transport/messages.js';
 import type { Cluster } from './cluster.js';
 import type { Member } from './member.js';
 import type { Message } from './network.js';
 
-export type Kind =
-  | 'vote'
-  | 'prevote'
-  | 'append'
-  | 'heartbeat'
-  | 'snapshot'
-  | 'timeoutNow'
-  | 'forward'
-  | 'readIndex'
-  | 'forwardRequest';
+const KINDS = /^(vote|prevote|append|heartbeat|snapshot|timeoutNow|forward|readIndex)$/;
 
 /** The name of a message kind in scripts. */
-export function kindOf({ rpc, call }: Message): Kind {
-  const args: unknown = call.args;
-  if (rpc === 'requestVote') return (args as RequestVoteArgs).preVote ? 'prevote' : 'vote';
-  if (rpc === 'appendEntries') {
-    return (args as AppendEntriesArgs).entries.length > 0 ? 'append' : 'heartbeat';
-  }
+export function kindOf({ rpc, call: { args } }: Message): string {
+  if ('preVote' in args) return args.preVote ? 'prevote' : 'vote';
+  if ('entries' in args) return (args.entries as unknown[]).length > 0 ? 'append' : 'heartbeat';
   if (rpc === 'installSnapshot') return 'snapshot';
-  if (rpc === 'forwardProposals') return 'forward';
-  return rpc;
+  return rpc === 'forwardProposals' ? 'forward' : rpc;
 }
 
-/** Describes a message in one line: link, kind and content. `index@term` is a position in a log. */
+/** A test for messages, from words such as `n1->n2 append reply`, `*->n3` or `vote prevote`. */
+export function selector(cluster: Cluster, words: string[]): (message: Message) => boolean {
+  const kinds = words.filter((word) => KINDS.test(word));
+  const conditions = words.map((word): ((message: Message) => boolean) => {
+    if (kinds.includes(word)) return (message) => kinds.includes(kindOf(message));
+    if (/^(reply|request)$/.test(word)) return ({ isReply }) => isReply === (word === 'reply');
+    const [sender, receiver] = word.split('->').map((name) => name !== '*' && cluster.member(name));
+    return ({ from, to }) => from === (sender || from) && to === (receiver || to);
+  });
+  return (message) => conditions.every((holds) => holds(message));
+}
+
+/** The matching messages in transit, or one of them if the words end with `first`, `last` or `#2`. */
+export function select(cluster: Cluster, words: string[]): Message[] {
+  const position = { first: 0, '#2': 1, last: -1 }[words.at(-1) ?? ''];
+  if (position === undefined) return cluster.network.messages.filter(selector(cluster, words));
+  return select(cluster, words.slice(0, -1)).splice(position, 1);
+}
+
+/** A position in a log. */
+type Position = Record<'index' | 'term', number>;
+
+const formatPosition = ({ index, term }: Position) => `${index}@${term}`;
+
+/** The words that describe each kind of request or reply. Those that are false are left out. */
+type Words<Part extends 'args' | 'reply'> = {
+  [Name in keyof Rpcs]?: (content: Rpcs[Name][Part]) => (string | false)[];
+};
+
+const REQUESTS: Words<'args'> = {
+  requestVote: (args) => [
+    `last=${args.lastLogIndex}@${args.lastLogTerm}`,
+    args.leadershipTransfer && 'transfer',
+  ],
+  appendEntries: ({
+    prevLogIndex,
+    prevLogTerm,
+    entries,
+    leaderCommit,
+    leaderSavedIndex,
+    round,
+  }) => [
+    `prev=${prevLogIndex}@${prevLogTerm}`,
+    entries.length > 0 && `entries=${entries.map(formatPosition).join()}`,
+    `commit=${leaderCommit}`,
+    leaderSavedIndex > leaderCommit && `saved=${leaderSavedIndex}`,
+    round > 0 && `round=${round}`,
+  ],
+  installSnapshot: ({ snapshot, offset, data, done }) => [
+    `through=${formatPosition(snapshot)} bytes=${offset}+${data.length}`,
+    done && 'done',
+  ],
+  forwardProposals: ({ proposals }) => proposals.map(String),
+};
+
+const REPLIES: Words<'reply'> = {
+  requestVote: ({ voteGranted }) => [voteGranted ? 'granted' : 'refused'],
+  appendEntries({ success, hintIndex, hintTerm, needsSnapshot }) {
+    if (needsSnapshot) return [success && 'success,', 'needs a snapshot'];
+    return [success ? 'success' : `mismatch hint=${hintIndex}@${hintTerm}`];
+  },
+  installSnapshot: ({ installed, nextOffset }) => [installed ? 'installed' : `next=${nextOffset}`],
+  forwardProposals: ({ firstIndex, notLeader }) => [
+    `index=${firstIndex}`,
+    notLeader && 'notLeader',
+  ],
+  readIndex: ({ readIndex }) => [`index=${readIndex}`],
+};
+
+/** Describes a message in one line: link, kind and content. */
 export function describeMessage(message: Message): string {
   const { from, to, rpc, isReply, bytes } = message;
-  const content = isReply
-    ? decodeReply(rpc, Buffer.from(bytes))
-    : decodeArgs(rpc, Buffer.from(bytes));
-  const words = isReply ? wordsOfReply(rpc, content as never) : wordsOfArgs(rpc, content as never);
-  const link = `${(from as Member).name}->${(to as Member).name}`;
-  return `${link} ${kindOf(message)}${isReply ? ' reply' : ''} term=${(content as { term: number }).term}${words}`;
+  const content = (isReply ? decodeReply : decodeArgs)(rpc, Buffer.from(bytes));
+  const words = (isReply ? REPLIES : REQUESTS)[rpc]?.(content as never) ?? [];
+  const head = [`${from.name}->${to.name}`, kindOf(message), isReply && 'reply'];
+  return [...head, `term=${content.term}`, ...words].filter(Boolean).join(' ');
 }
 
-function wordsOfArgs(rpc: Message['rpc'], args: never): string {
-  if (rpc === 'requestVote') {
-    const { lastLogIndex, lastLogTerm, leadershipTransfer } = args as RequestVoteArgs;
-    return ` last=${lastLogIndex}@${lastLogTerm}${leadershipTransfer ? ' transfer' : ''}`;
-  }
-  if (rpc === 'appendEntries') {
-    const { prevLogIndex, prevLogTerm, entries, leaderCommit, leaderSavedIndex, round } =
-      args as AppendEntriesArgs;
-    const saved = leaderSavedIndex > leaderCommit ? ` saved=${leaderSavedIndex}` : '';
-    const carried = entries.length > 0 ? ` entries=${positions(entries)}` : '';
-    return ` prev=${prevLogIndex}@${prevLogTerm}${carried} commit=${leaderCommit}${saved}${round > 0 ? ` round=${round}` : ''}`;
-  }
-  if (rpc === 'installSnapshot') {
-    const { snapshot, offset, data, done } = args as InstallSnapshotArgs;
-    return ` through=${snapshot.index}@${snapshot.term} bytes=${offset}+${data.length}${done ? ' done' : ''}`;
-  }
-  if (rpc === 'forwardProposals') {
-    const { proposals } = args as ForwardProposalsArgs;
-    return ` ${proposals.join(' ')}`;
-  }
-  return '';
-}
-
-function wordsOfReply(rpc: Message['rpc'], reply: never): string {
-  if (rpc === 'requestVote') {
-    return (reply as RequestVoteReply).voteGranted ? ' granted' : ' refused';
-  }
-  if (rpc === 'appendEntries') {
-    const { success, hintIndex, hintTerm, needsSnapshot } = reply as AppendEntriesReply;
-    if (needsSnapshot) return success ? ' success, needs a snapshot' : ' needs a snapshot';
-    if (success) return ' success';
-    return ` mismatch hint=${hintIndex}@${hintTerm}`;
-  }
-  if (rpc === 'installSnapshot') {
-    const { installed, nextOffset } = reply as InstallSnapshotReply;
-    return installed ? ' installed' : ` next=${nextOffset}`;
-  }
-  if (rpc === 'forwardProposals') {
-    const { firstIndex, notLeader } = reply as ForwardProposalsReply;
-    return ` index=${firstIndex}${notLeader ? ' notLeader' : ''}`;
-  }
-  if (rpc === 'readIndex') return ` index=${(reply as ReadIndexReply).readIndex}`;
-  return '';
-}
-
-function positions(entries: readonly LogEntry[]): string {
-  return entries.map(({ index, term }) => `${index}@${term}`).join(',');
-}
-
-/**
- * Describes a member, such as `n1: leader term=5 commit=6`, with the requested fields in their
- * order.
- */
-export function describeMember(cluster: Cluster, member: Member, words: readonly string[]): string {
-  const { raft } = member;
-  if (!raft) return `${member.name}: down`;
-  if (raft.stopped) return `${member.name}: stopped`;
-  const asked = words.length > 0 ? words : ['role', 'term', 'commit', 'applied'];
-  const shown = asked.map((word) => {
-    switch (word) {
-      case 'role':
-        return raft.role;
-      case 'term':
-        return `term=${raft.currentTerm}`;
-      case 'vote':
-        return `vote=${cluster.nameOf(raft.votedFor)}`;
-      case 'leader':
-        return `leader=${cluster.nameOf(raft.leaderId)}`;
-      case 'commit':
-        return `commit=${raft.commitIndex}`;
-      case 'applied':
-        return `applied=${raft.lastApplied}`;
-      case 'saved':
-        return `saved=${raft.disk.savedIndex}`;
-      case 'last':
-        return `last=${raft.log.lastIndex}@${raft.log.lastTerm}`;
-      case 'uncommitted':
-        return `uncommitted=${raft.log.bytesBetween(raft.commitIndex, raft.log.lastIndex)}`;
-      case 'timeout':
-        return `timeout=${raft.randomizedElectionTimeoutMs}`;
-      case 'members': {
-        const { voters, learners, outgoingVoters = [] } = raft.configuration;
-        const namesOf = (ids: readonly bigint[]) => ids.map((id) => cluster.nameOf(id));
-        const outgoing = outgoingVoters.length > 0 ? `${namesOf(outgoingVoters).join()}>` : '';
-        const names = [namesOf(voters).join() || 'unknown', ...namesOf(learners)].join('+');
-        const isCommitted = raft.log.configurationIndex <= raft.commitIndex;
-        return `members=${outgoing}${names}${isCommitted ? '' : '?'}`;
-      }
-      case 'silence':
-        return `silence=${raft.ports.clock.now() - raft.lastHeardFromLeader}`;
-      default:
-        throw new Error(`'${word}' is nothing that show knows`);
-    }
-  });
-  return `${member.name}: ${shown.join(' ')}`;
+/** Describes a member, such as `n1: leader term=5 commit=6`, with these fields in their order. */
+export function describeMember(cluster: Cluster, { name, raft, clock }: Member, fields: string[]) {
+  if (!raft) return `${name}: down`;
+  if (raft.stopped) return `${name}: stopped`;
+  const { log, commitIndex } = raft;
+  const { voters, learners, outgoingVoters } = raft.configuration;
+  const names = (ids: readonly bigint[]) => ids.map((id) => cluster.formatId(id));
+  const outgoing = outgoingVoters ? `${names(outgoingVoters).join()}>` : '';
+  const members = [names(voters).join() || 'unknown', ...names(learners)].join('+');
+  const values: Record<string, string | number> = {
+    term: raft.currentTerm,
+    vote: cluster.formatId(raft.votedFor),
+    leader: cluster.formatId(raft.leaderId),
+    commit: commitIndex,
+    applied: raft.lastApplied,
+    saved: raft.disk.savedIndex,
+    last: `${log.lastIndex}@${log.lastTerm}`,
+    uncommitted: log.bytesBetween(commitIndex, log.lastIndex),
+    timeout: raft.randomizedElectionTimeoutMs,
+    members: outgoing + members + (log.configurationIndex > commitIndex ? '?' : ''),
+    silence: clock.now() - raft.lastHeardFromLeader,
+  };
+  const shown = fields.map((field) =>
+    field === 'role' ? raft.role : `${field}=${values[field] ?? assert.fail(`no field ${field}`)}`,
+  );
+  return `${name}: ${shown.join(' ')}`;
 }
 
 /** Shows a log as the paper does: one term per index. A snapshot comes first, as `[index@term]`. */
-export function drawLog(log: {
-  marker: { index: number; term: number };
-  terms: readonly number[];
-}): string {
-  const { marker, terms } = log;
-  const drawn = marker.index > 0 ? [`[${marker.index}@${marker.term}]`, ...terms] : [...terms];
-  return drawn.join(' ') || 'empty';
-}
-
-/** Describes the peers of a leader, one per line: `n2 probe match=0 next=4 inflight=1`. */
-export function describeProgress(cluster: Cluster, member: Member): string[] {
-  return [...RaftNode.inspect(member.up).progress].map(
-    ([peer, { mode, matchIndex, nextIndex, inflight, leftAt }]) => {
-      const numbers = `match=${matchIndex} next=${nextIndex} inflight=${inflight}`;
-      return `${member.name} of ${cluster.nameOf(peer)}: ${mode} ${numbers}${leftAt === null ? '' : ' left'}`;
-    },
-  );
+export function describeLog(marker: Position, entries: readonly Position[]): string {
+  const snapshot = marker.index > 0 ? [`[${formatPosition(marker)}]`] : [];
+  return [...snapshot, ...entries.map(({ term }) => term)].join(' ') || 'empty';
 }

@@ -1,119 +1,95 @@
+import assert from 'node:assert/strict';
 import { silentLogger } from '../../../src/lib/logger.js';
-import type { Configuration, LogEntry, MemberId } from '../../../src/raft/messages.js';
+import { makeEntry } from '../../../src/raft/entry-codec.js';
 import { RaftNode } from '../../../src/raft/node.js';
 import type { RaftOptions } from '../../../src/raft/options.js';
-import type { PeerHandler, RaftPorts, Random, Transport } from '../../../src/raft/ports.js';
-import type { Raft } from '../../../src/raft/raft.js';
-import { MemoryDisk, MemoryStore } from './memory-store.js';
-import type { Endpoint } from './network.js';
-import { ToyMachine, ToyVolume } from './toy-machine.js';
-import { VirtualClock } from './virtual-clock.js';
+import type { RaftPorts, Transport } from '../../../src/raft/ports.js';
+import { ManualClock } from '../../manual-clock.js';
+import { MemoryStore } from './memory-store.js';
+import { ToyMachine } from './toy-machine.js';
 
-/** A member with all its processes. `disk` and `volume` survive crashes. */
-export class Member implements Endpoint {
-  readonly clock = new VirtualClock();
-  readonly disk: MemoryDisk;
-  readonly volume = new ToyVolume();
-  boot = 0;
+/** The clock of one process. Deferred tasks wait until the cluster runs them. */
+export class ProcessClock extends ManualClock {
+  readonly deferred: (() => void)[] = [];
+
+  override defer(task: () => void): void {
+    this.deferred.push(task);
+  }
+}
+
+/** A member with all its processes. `disk` and the durable state of `machine` survive crashes. */
+export class Member {
+  clock = new ProcessClock();
+  readonly machine = new ToyMachine();
+  readonly disk: MemoryStore;
   node: RaftNode | null = null;
-  machine: ToyMachine | null = null;
-  /** The error that stopped it, until the output contains it. */
-  unreportedFailure: string | null = null;
+  /** The errors that have stopped it, until the output contains them. */
+  readonly failures: Error[] = [];
   /**
    * Milliseconds that the next elections add to the shortest timeout. Later ones add a fixed time.
    */
   readonly draws: number[] = [];
-  onApply: (entry: LogEntry) => void = () => {};
   /** Handles requests that followers forward to it as the leader. */
   onForwardedRequest: NonNullable<RaftPorts['onForwardedRequest']> = async () => undefined;
-  #store: MemoryStore | null = null;
+  /** Returns the disk to its last snapshot. */
+  rollBack = (): void => assert.fail('the disk has no snapshot');
   #drawn = 0;
-  #diskSnapshot: (() => void) | null = null;
 
   constructor(
-    readonly id: MemberId,
+    readonly id: bigint,
     readonly name: string,
     readonly options: RaftOptions,
-    configuration: Configuration,
+    voters: bigint[],
   ) {
-    this.disk = new MemoryDisk({ index: 0, term: 0, configuration });
+    const { machine } = this;
+    const snapshot = { index: 0, term: 0, configuration: { voters, learners: [] } };
+    this.disk = new MemoryStore(snapshot, () => (machine.durable = machine.received.read()));
   }
 
-  get raft(): Raft | null {
-    return this.node ? RaftNode.inspect(this.node) : null;
+  get raft() {
+    return this.node && RaftNode.inspect(this.node);
   }
 
-  /** @throws Error if it is down */
   get up(): RaftNode {
-    if (!this.node) throw new Error(`${this.name} is down`);
-    return this.node;
+    return this.node ?? assert.fail(`${this.name} is down`);
   }
 
-  get handler(): PeerHandler | null {
-    return this.node && !this.node.status.isStopped ? this.node.peerHandler : null;
-  }
-
-  get applied(): readonly string[] {
-    return this.machine?.state.commands ?? [];
-  }
-
-  now(): number {
-    return this.clock.now();
+  get applied() {
+    return this.machine.state.commands;
   }
 
   /** Starts a process with the data on disk. */
-  async start(transportFor: (endpoint: Endpoint) => Transport): Promise<void> {
-    if (this.node) throw new Error(`${this.name} runs already`);
-    this.boot++;
-    const store = (this.#store = new MemoryStore(this.disk, () => this.volume.switchToReceived()));
-    const machine = (this.machine = new ToyMachine(this.volume));
-    machine.onApply = (entry) => this.onApply(entry);
-    this.node = new RaftNode(this.id, await store.load(), this.options, {
+  async start(transport: Transport): Promise<void> {
+    this.machine.restart();
+    this.node = new RaftNode(this.id, await this.disk.load(), this.options, {
       clock: this.clock,
-      random: this.#random(),
-      store,
-      transport: transportFor(this),
-      stateMachine: machine,
+      random: { below: (bound) => this.#draw(bound) },
+      store: this.disk,
+      transport,
+      stateMachine: this.machine,
       onForwardedRequest: (request) => this.onForwardedRequest(request),
       logger: silentLogger,
-      onFailure: (error) => (this.unreportedFailure = error.message),
+      onFailure: (error) => this.failures.push(error),
     });
     this.node.start();
   }
 
-  /** Simulates a power failure. The first `written` unfinished writes are on disk. */
-  crash(written: number): void {
-    if (!this.node) throw new Error(`${this.name} is down already`);
-    this.disk.crash(written);
-    this.volume.crash();
-    this.clock.forgetSleepers();
-    this.boot++;
-    if (this.#store) this.#store.isAlive = false;
-    if (this.machine) this.machine.isAlive = false;
-    this.node = null;
-  }
-
-  /** Deletes everything on its disk. */
-  wipe(): void {
-    if (this.node) throw new Error(`${this.name} is running`);
-    this.disk.snapshot = { index: 0, term: 0, configuration: { voters: [], learners: [] } };
-    this.disk.entries = [];
-    this.disk.hardState = { currentTerm: 0, votedFor: null };
-    this.volume.durable = { index: 0, term: 0, commands: [] };
+  /** Sets the log on the disk: one term per index, after a snapshot through `index` and `term`. */
+  drawLog(terms: readonly number[], { index = 0, term = 0 } = {}): void {
+    const { disk, machine } = this;
+    disk.snapshot = { ...disk.snapshot, index, term };
+    disk.entries = terms.map((one, position) => paperEntry(index + position + 1, one));
+    disk.hardState = { currentTerm: terms.at(-1) ?? term, votedFor: null };
+    if (index > 0) machine.durable = { index, term, commands: [`(through ${index})`] };
   }
 
   takeDiskSnapshot(): void {
     const { snapshot, entries, hardState } = this.disk;
-    const { durable } = this.volume;
-    this.#diskSnapshot = () => {
+    const { durable } = this.machine;
+    this.rollBack = () => {
       Object.assign(this.disk, { snapshot, entries, hardState });
-      this.volume.durable = durable;
+      this.machine.durable = durable;
     };
-  }
-
-  rollBackDisk(): void {
-    if (this.node || !this.#diskSnapshot) throw new Error(`${this.name} runs, or has no snapshot`);
-    this.#diskSnapshot();
   }
 
   /** A running leader forgets the entries after `index`, as if its memory was rolled back too. */
@@ -122,31 +98,25 @@ export class Member implements Endpoint {
     raft.commitIndex = raft.lastApplied = index;
     raft.truncateFrom(index + 1);
     const payloads = raft.log.between(1, index).map(({ payload }) => payload.toString());
-    this.machine!.state = { index, term: raft.log.lastTerm, commands: payloads.filter(Boolean) };
+    this.machine.state = { index, term: raft.log.lastTerm, commands: payloads.filter(Boolean) };
     for (const progress of raft.progress.values()) {
       progress.matchIndex = index;
       progress.nextIndex = index + 1;
     }
   }
 
-  /** Removes the last `count` entries from its disk. */
-  loseEntries(count: number): void {
-    if (this.node) throw new Error(`${this.name} is running`);
-    this.disk.entries = this.disk.entries.slice(0, -count);
-  }
-
   /**
    * Election timeouts are near the middle of their range, and n1 has the shortest, unless the
    * script sets them. All other numbers count up.
    */
-  #random(): Random {
-    return {
-      below: (bound) => {
-        if (bound !== this.options.electionTimeoutMs) {
-          return (Number(this.id) * 1000 + ++this.#drawn) % bound;
-        }
-        return this.draws.shift() ?? Math.floor(bound / 2) + 20 * Number(this.id);
-      },
-    };
+  #draw(bound: number): number {
+    const id = Number(this.id);
+    if (bound !== this.options.electionTimeoutMs) return (id * 1000 + ++this.#drawn) % bound;
+    return this.draws.shift() ?? Math.floor(bound / 2) + 20 * id;
   }
+}
+
+/** An entry whose command is its position. */
+export function paperEntry(index: number, term: number) {
+  return makeEntry(index, term, Buffer.from(`${index}@${term}`));
 }

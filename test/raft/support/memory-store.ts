@@ -1,152 +1,99 @@
 import { decodeRecords } from '../../../src/raft/entry-codec.js';
 import { StorageError } from '../../../src/raft/errors.js';
-import type {
-  HardState,
-  LogEntry,
-  LogIndex,
-  SnapshotMarker,
-  Term,
-} from '../../../src/raft/messages.js';
-import type { Change, Loaded, RaftStore } from '../../../src/raft/ports.js';
-
-interface Write {
-  readonly label: string;
-  readonly apply: () => void;
-  readonly settle: (error: Error | null) => void;
-}
+import type { HardState, LogEntry, SnapshotMarker } from '../../../src/raft/messages.js';
+import type { Change, RaftStore } from '../../../src/raft/ports.js';
 
 /**
  * The Raft log of a member on a simulated disk, which survives crashes. Writes take effect in the
  * order of the calls, at once or on request.
  */
-export class MemoryDisk {
+export class MemoryStore implements RaftStore {
   hardState: HardState = { currentTerm: 0, votedFor: null };
-  /** Entries after `snapshot`, as copies. */
+  /** The entries after `snapshot`. */
   entries: LogEntry[] = [];
   /** While true, writes wait for `complete`. */
   isHolding = false;
   /** All further writes fail. */
   isBroken = false;
-  #pending: Write[] = [];
+  pending: { label: string; apply(): void; resolve(): void }[] = [];
 
-  constructor(public snapshot: SnapshotMarker) {}
+  constructor(
+    public snapshot: SnapshotMarker,
+    private readonly onInstalled: () => void,
+  ) {}
 
-  get pending(): readonly string[] {
-    return this.#pending.map((write) => write.label);
+  holds(index: number, term: number): boolean {
+    const { snapshot, entries } = this;
+    return index < snapshot.index || [snapshot, ...entries][index - snapshot.index]?.term === term;
   }
 
-  get lastIndex(): LogIndex {
-    return this.snapshot.index + this.entries.length;
+  async load() {
+    const { hardState, snapshot, entries } = this;
+    return { hardState, snapshot, entries: entries.flatMap(copyEntry) };
   }
 
-  termAt(index: LogIndex): Term | null {
-    if (index === this.snapshot.index) return this.snapshot.term;
-    return this.entries[index - this.snapshot.index - 1]?.term ?? null;
+  save({ hardState, entries }: Change) {
+    const copies = entries?.flatMap(copyEntry) ?? [];
+    const label = [
+      hardState && `term=${hardState.currentTerm} vote=${hardState.votedFor ?? '-'}`,
+      entries && `entries ${entries.map(({ index, term }) => `${index}@${term}`).join(' ')}`,
+    ];
+    return this.submit(label.filter(Boolean).join(' '), () => {
+      this.hardState = hardState ?? this.hardState;
+      if (!copies[0]) return;
+      const kept = copies[0].index - this.snapshot.index - 1;
+      if (kept < 0 || kept > this.entries.length) throw new Error(`gap before ${label[1]}`);
+      this.entries = [...this.entries.slice(0, kept), ...copies];
+    });
   }
 
-  holds(index: LogIndex, term: Term): boolean {
-    return index < this.snapshot.index || this.termAt(index) === term;
+  compact(marker: SnapshotMarker) {
+    return this.submit(`compact ${marker.index}`, () => {
+      if (marker.index < this.snapshot.index || !this.holds(marker.index, marker.term)) {
+        throw new Error(`the compaction at ${marker.index} is outside the log`);
+      }
+      this.#beginAt(marker, true);
+    });
   }
+
+  install(marker: SnapshotMarker, keepFollowing: boolean) {
+    return this.submit(`install ${marker.index}`, () => {
+      this.#beginAt(marker, keepFollowing);
+      this.onInstalled();
+    });
+  }
+
+  async close() {}
 
   submit(label: string, apply: () => void): Promise<void> {
     return new Promise((resolve, reject) => {
-      const settle = (error: Error | null): void => (error ? reject(error) : resolve());
-      this.#pending.push({ label, apply, settle });
+      if (this.isBroken) return reject(new StorageError('disk is broken'));
+      this.pending.push({ label, apply, resolve });
       if (!this.isHolding) this.complete();
     });
   }
 
   /** Completes the first `count` waiting writes. */
   complete(count = Infinity): void {
-    for (const write of this.#pending.splice(0, count)) {
-      if (this.isBroken) {
-        write.settle(new StorageError('disk is broken'));
-        continue;
-      }
+    for (const write of this.pending.splice(0, count)) {
       write.apply();
-      write.settle(null);
+      write.resolve();
     }
   }
 
-  /**
-   * Simulates a crash: the first `written` waiting writes are on disk, although their callers got
-   * no reply.
-   */
+  /** The first `written` waiting writes are on disk, although their callers got no reply. */
   crash(written: number): void {
-    for (const write of this.#pending.splice(0, written)) write.apply();
-    this.#pending = [];
+    for (const write of this.pending.splice(0).slice(0, written)) write.apply();
     this.isHolding = false;
   }
-}
-
-/** The store of one process. After a crash of the process it neither writes nor replies. */
-export class MemoryStore implements RaftStore {
-  isAlive = true;
-
-  constructor(
-    private readonly disk: MemoryDisk,
-    private readonly onInstalled: () => void,
-  ) {}
-
-  async load(): Promise<Loaded> {
-    const { hardState, snapshot } = this.disk;
-    return { hardState, snapshot, entries: this.disk.entries.flatMap(copyOf) };
-  }
-
-  save(change: Change): Promise<void> {
-    const entries = change.entries?.flatMap(copyOf) ?? [];
-    return this.#write(labelOf(change), () => {
-      if (change.hardState) this.disk.hardState = change.hardState;
-      const first = entries[0];
-      if (!first) return;
-      const kept = first.index - this.disk.snapshot.index - 1;
-      if (kept < 0 || kept > this.disk.entries.length) {
-        throw new Error(`gap before saved entry ${first.index}`);
-      }
-      this.disk.entries = [...this.disk.entries.slice(0, kept), ...entries];
-    });
-  }
-
-  compact(marker: SnapshotMarker): Promise<void> {
-    return this.#write(`compact ${marker.index}`, () => {
-      if (this.disk.termAt(marker.index) !== marker.term) {
-        throw new Error(`compaction at ${marker.index} is off the log`);
-      }
-      this.#beginAt(marker, true);
-    });
-  }
-
-  install(marker: SnapshotMarker, keepFollowing: boolean): Promise<void> {
-    return this.#write(`install ${marker.index}`, () => {
-      this.#beginAt(marker, keepFollowing);
-      this.onInstalled();
-    });
-  }
-
-  async close(): Promise<void> {}
 
   #beginAt(marker: SnapshotMarker, keepFollowing: boolean): void {
-    const gone = marker.index - this.disk.snapshot.index;
-    this.disk.entries = keepFollowing ? this.disk.entries.slice(gone) : [];
-    this.disk.snapshot = marker;
-  }
-
-  #write(label: string, apply: () => void): Promise<void> {
-    if (!this.isAlive) return new Promise(() => {});
-    return this.disk.submit(label, apply);
+    this.entries = keepFollowing ? this.entries.slice(marker.index - this.snapshot.index) : [];
+    this.snapshot = marker;
   }
 }
 
 /** Copies an entry by encoding it, so that the disk shares no object with the member. */
-function copyOf(entry: LogEntry): LogEntry[] {
-  return decodeRecords(Buffer.from(entry.record));
-}
-
-function labelOf({ hardState, entries }: Change): string {
-  const words = [];
-  if (hardState) words.push(`term=${hardState.currentTerm} vote=${hardState.votedFor ?? '-'}`);
-  if (entries) {
-    words.push(`entries ${entries.map(({ index, term }) => `${index}@${term}`).join(' ')}`);
-  }
-  return words.join(' ');
+function copyEntry({ record }: LogEntry): LogEntry[] {
+  return decodeRecords(Buffer.from(record));
 }

@@ -1,223 +1,150 @@
-import type { MemberId } from '../../../src/raft/messages.js';
-import type { PeerHandler, Transport } from '../../../src/raft/ports.js';
+import assert from 'node:assert/strict';
+import type { PeerHandler } from '../../../src/raft/ports.js';
+import { createTransport } from '../../../src/testing/simulation/network.js';
 import {
   decodeArgs,
   decodeReply,
   encodeArgs,
   encodeReply,
-  type RpcName as AnyRpcName,
-  type Rpcs,
 } from '../../../src/transport/messages.js';
-
-/** The RPCs of consensus. */
-type RpcName = AnyRpcName & keyof PeerHandler;
-
-/** The network's view of a member. */
-export interface Endpoint {
-  readonly id: MemberId;
-  /** Number of the process. Replies to earlier processes are lost. */
-  readonly boot: number;
-  /** Null if it is down. */
-  readonly handler: PeerHandler | null;
-  now(): number;
-}
+import type { Invariants } from '../../simulation/invariants.js';
+import type { Member } from './member.js';
 
 interface Call {
-  readonly rpc: RpcName;
-  /** The sent arguments. Only used to distinguish the kinds of messages. */
-  readonly args: unknown;
-  readonly from: Endpoint;
-  readonly to: Endpoint;
+  readonly rpc: keyof PeerHandler;
+  readonly args: object;
+  readonly from: Member;
+  readonly to: Member;
   /** Number of its requests and replies in transit or being handled. */
   copies: number;
-  isOpen: boolean;
-  readonly resolve: (reply: never) => void;
+  resolve(reply: unknown): void;
 }
 
 /** A request or reply in transit, as bytes. */
-export interface Message {
-  readonly number: number;
-  readonly rpc: RpcName;
+export interface Message extends Pick<Call, 'rpc' | 'from' | 'to'> {
   readonly isReply: boolean;
-  readonly from: Endpoint;
-  readonly to: Endpoint;
-  bytes: Buffer;
+  readonly bytes: Buffer;
   readonly call: Call;
 }
 
 /** Holds every message until the script delivers, drops or duplicates it. */
 export class Network {
-  messages: Message[] = [];
-  /** Links that are cut, as `from>to`. */
-  readonly cut = new Set<string>();
+  readonly messages: Message[] = [];
+  /** All messages that were sent. */
+  readonly sent: Message[] = [];
   /** Members whose process has ended, as their peers see it. */
-  readonly ended = new Set<MemberId>();
+  readonly ended = new Set<bigint>();
   /** Number of checks whether a process has ended. */
   processChecks = 0;
-  /** Called when a reply is sent. Its content must be on disk by then. */
-  onReply: (from: Endpoint, rpc: RpcName, args: never, reply: never) => void = () => {};
-  /** Called when a message is sent. */
-  onSend: (message: Message) => void = () => {};
-  /** Called when a member rejects a request as malformed. */
-  onMalformed: (error: Error) => void = () => {};
-  #calls = new Set<Call>();
-  #nextNumber = 1;
+  onSend?: (message: Message) => void;
+  /** The calls that wait for a reply. */
+  readonly calls = new Set<Call>();
+  /** The links that are cut, as `from>to`. */
+  readonly #cut = new Set<string>();
 
-  constructor(private readonly endpoints: ReadonlyMap<MemberId, Endpoint>) {}
+  /** @param onMalformed is called when a member rejects a request as malformed */
+  constructor(
+    private readonly members: readonly Member[],
+    private readonly invariants: Invariants,
+    private readonly onMalformed: (error: Error) => void,
+  ) {}
 
-  /** Number of calls to `endpoint` that wait for a reply. */
-  openCallsTo(endpoint: Endpoint, rpc: RpcName): number {
-    return [...this.#calls].filter((call) => call.to === endpoint && call.rpc === rpc).length;
-  }
-
-  transportFor(from: Endpoint): Transport {
-    const boot = from.boot;
-    const send =
-      <N extends RpcName>(rpc: N) =>
-      (peer: MemberId, args: Rpcs[N]['args']) =>
-        this.#send(rpc, from, boot, peer, args);
-    return {
-      requestVote: send('requestVote'),
-      appendEntries: send('appendEntries'),
-      installSnapshot: send('installSnapshot'),
-      timeoutNow: send('timeoutNow'),
-      forwardProposals: send('forwardProposals'),
-      readIndex: send('readIndex'),
-      forwardRequest: send('forwardRequest'),
-      isDown: (peer) => {
+  /** The transport of the next process of `from`. It sends nothing after a crash. */
+  transportFor(from: Member) {
+    const { clock } = from;
+    return createTransport(
+      (name, peer, args) =>
+        new Promise((resolve) => {
+          if (from.clock !== clock) return;
+          const rpc = name as Call['rpc'];
+          const to = this.members.find(({ id }) => id === peer)!;
+          const call = { rpc, args, from, to, copies: 1, resolve };
+          this.calls.add(call);
+          this.invariants.onRequest(from, rpc, args);
+          this.#post({ rpc, isReply: false, from, to, bytes: encodeArgs(rpc, args), call });
+        }),
+      async (peer) => {
         this.processChecks++;
-        return Promise.resolve(this.ended.has(peer));
+        return this.ended.has(peer);
       },
-    };
+    );
   }
 
   /** Delivers `message` to its receiver. The reply is sent when it is ready. */
   deliver(message: Message): void {
-    this.#take(message);
-    if (message.isReply) this.#deliverReply(message);
-    else this.#deliverRequest(message);
+    const { rpc, call, bytes } = this.#take(message);
+    if (message.isReply) this.#end(call, decodeReply(rpc, Buffer.from(bytes)));
+    else this.#receive(message).catch(this.onMalformed);
   }
 
   drop(message: Message): void {
-    this.#take(message);
-    this.#lose(message.call);
+    this.#lose(this.#take(message).call);
   }
 
   /** The transport repeats no message. Consensus relies on this only for forwarded proposals. */
   duplicate(message: Message): void {
     if (message.rpc === 'forwardProposals') return;
     message.call.copies++;
-    this.messages.push({
-      ...message,
-      number: this.#nextNumber++,
-      bytes: Buffer.from(message.bytes),
-    });
+    this.messages.push({ ...message, bytes: Buffer.from(message.bytes) });
   }
 
-  /** Drops the messages on cut links, and ends the calls over them. */
-  dropCut(): void {
-    for (const message of [...this.messages]) {
-      if (this.#isCut(message.from, message.to)) this.drop(message);
-    }
-    for (const call of this.#calls) if (this.#isCut(call.from, call.to)) this.#end(call, null);
+  /** Drops the messages on the link until `heal`, and ends the calls over it. */
+  cut(from: Member, to: Member): void {
+    this.#cut.add(`${from.id}>${to.id}`);
+    for (const message of [...this.messages]) if (this.#isCut(message)) this.drop(message);
+    for (const call of this.calls) if (this.#isCut(call)) this.#end(call, null);
+  }
+
+  heal(): void {
+    this.#cut.clear();
   }
 
   /**
    * Called when a member crashes: its own calls end, and calls to it fail. Messages in transit
    * remain.
    */
-  disconnect(endpoint: Endpoint): void {
-    for (const call of this.#calls) {
-      if (call.from === endpoint) {
-        call.isOpen = false;
-        this.#calls.delete(call);
-      } else if (call.to === endpoint && !this.messages.some((message) => message.call === call)) {
-        this.#end(call, null);
-      }
+  disconnect(member: Member): void {
+    for (const call of this.calls) {
+      const isInTransit = this.messages.some((message) => message.call === call);
+      if (call.from === member) this.calls.delete(call);
+      else if (call.to === member && !isInTransit) this.#end(call, null);
     }
-  }
-
-  #send<N extends RpcName>(
-    rpc: N,
-    from: Endpoint,
-    boot: number,
-    peer: MemberId,
-    args: Rpcs[N]['args'],
-  ): Promise<Rpcs[N]['reply'] | null> {
-    const to = this.endpoints.get(peer);
-    if (!to) throw new Error(`there is no member ${peer}`);
-    if (from.boot !== boot) return new Promise(() => {});
-    return new Promise((resolve) => {
-      const call: Call = { rpc, args, from, to, copies: 1, isOpen: true, resolve };
-      this.#calls.add(call);
-      const bytes = encodeArgs(rpc, args);
-      this.#post({ number: this.#nextNumber++, rpc, isReply: false, from, to, bytes, call });
-    });
   }
 
   #post(message: Message): void {
-    this.onSend(message);
-    if (this.#isCut(message.from, message.to)) this.#lose(message.call);
+    this.sent.push(message);
+    this.onSend?.(message);
+    if (this.#isCut(message)) this.#lose(message.call);
     else this.messages.push(message);
   }
 
-  #deliverRequest({ rpc, call, bytes }: Message): void {
-    const { to, from } = call;
-    const { handler, boot } = to;
-    if (!handler) {
-      this.#lose(call);
-      return;
-    }
-    const args: unknown = decodeArgs(rpc, Buffer.from(bytes));
-    const answer = handler[rpc](args as never).catch((error: Error) => {
-      this.onMalformed(error);
-      return null;
-    });
-    void answer.then((reply) => {
-      if (to.boot !== boot) return; // it died before it could answer
-      if (reply === null) {
-        this.#lose(call);
-        return;
-      }
-      this.onReply(to, rpc, args as never, reply as never);
-      const replyBytes = encodeReply(rpc, reply);
-      this.#post({
-        number: this.#nextNumber++,
-        rpc,
-        isReply: true,
-        from: to,
-        to: from,
-        bytes: replyBytes,
-        call,
-      });
-    });
-  }
-
-  #deliverReply({ rpc, call, bytes }: Message): void {
-    call.copies--;
-    this.#end(call, decodeReply(rpc, Buffer.from(bytes)));
+  async #receive({ rpc, from, to, call, bytes }: Message): Promise<void> {
+    const { node } = to;
+    if (!node || node.status.isStopped) return this.#lose(call);
+    const args = decodeArgs(rpc, Buffer.from(bytes));
+    const reply = await node.peerHandler[rpc](args as never);
+    if (to.node !== node) return; // it crashed before it could answer
+    if (reply === null) return this.#lose(call);
+    this.invariants.onReply(to, rpc, args, reply);
+    this.#post({ rpc, isReply: true, from: to, to: from, bytes: encodeReply(rpc, reply), call });
   }
 
   /** A copy is lost. If it was the last one, the call fails. */
   #lose(call: Call): void {
-    call.copies--;
-    if (call.copies === 0) this.#end(call, null);
+    if (--call.copies === 0) this.#end(call, null);
   }
 
   #end(call: Call, reply: unknown): void {
-    if (!call.isOpen) return;
-    call.isOpen = false;
-    this.#calls.delete(call);
-    call.resolve(reply as never);
+    if (this.calls.delete(call)) call.resolve(reply);
   }
 
-  #take(message: Message): void {
-    const position = this.messages.indexOf(message);
-    if (position < 0) throw new Error(`message ${message.number} is not on the network any more`);
-    this.messages.splice(position, 1);
+  #take(message: Message): Message {
+    assert.ok(this.messages.includes(message), 'the message is not on the network any more');
+    this.messages.splice(this.messages.indexOf(message), 1);
+    return message;
   }
 
-  #isCut(from: Endpoint, to: Endpoint): boolean {
-    return this.cut.has(`${from.id}>${to.id}`);
+  #isCut({ from, to }: Call | Message): boolean {
+    return this.#cut.has(`${from.id}>${to.id}`);
   }
 }

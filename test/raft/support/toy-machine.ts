@@ -1,190 +1,122 @@
-import { crc32 } from '../../../src/lib/crc32.js';
-import { InvariantError } from '../../../src/raft/errors.js';
-import type {
-  Configuration,
-  LogEntry,
-  LogIndex,
-  SnapshotMarker,
-  Term,
-} from '../../../src/raft/messages.js';
-import type { IncomingSnapshot, OutgoingSnapshot, StateMachine } from '../../../src/raft/ports.js';
+import assert from 'node:assert/strict';
+import type { Configuration, LogEntry, SnapshotMarker } from '../../../src/raft/messages.js';
+import type { IncomingSnapshot, StateMachine } from '../../../src/raft/ports.js';
 
-/** The state: all applied commands in their order. */
-export interface ToyState {
-  readonly index: LogIndex;
-  readonly term: Term;
-  readonly commands: readonly string[];
-}
+/** The state has all applied commands in their order. */
+export const EMPTY_STATE = { index: 0, term: 0, commands: new Array<string>() };
+/** A snapshot is this text, followed by the state as JSON. */
+const MAGIC = 'TOY:';
 
-/** The durable part of a state machine, and the faults that a script can inject. */
-export class ToyVolume {
-  durable: ToyState = { index: 0, term: 0, commands: [] };
-  /** While held, `apply` and `installSnapshot` wait. */
-  readonly applying = new Gate();
-  /** While held, the chunks of a snapshot are not written. */
-  readonly receiving = new Gate();
-  /** Reading a snapshot fails. */
-  isUnreadable = false;
-  chunkBytes = 1024;
-  /** The snapshot of the last transfer. */
-  received: ToyIncoming | null = null;
-
-  switchToReceived(): void {
-    this.durable = this.received!.read();
-  }
-
-  crash(): void {
-    this.applying.forget();
-    this.receiving.forget();
-  }
-}
-
-/** Blocks callers of pass() while it is held. */
+/** Blocks the callers of pass() while it is held. */
 class Gate {
   isHeld = false;
-  #waiting: (() => void)[] = [];
+  readonly #waiting: (() => void)[] = [];
 
-  /** Resolves at once, or when the gate is released. */
   async pass(): Promise<void> {
     while (this.isHeld) await new Promise<void>((resolve) => this.#waiting.push(resolve));
   }
 
   release(): void {
     this.isHeld = false;
-    const waiting = this.#waiting;
-    this.#waiting = [];
-    for (const resolve of waiting) resolve();
-  }
-
-  /** Called at a crash: the waiting calls never resolve. */
-  forget(): void {
-    this.isHeld = false;
-    this.#waiting = [];
+    for (const resolve of this.#waiting.splice(0)) resolve();
   }
 }
 
 /** A state machine that keeps a list of commands in memory and makes it durable when asked. */
 export class ToyMachine implements StateMachine {
-  isAlive = true;
+  state = EMPTY_STATE;
+  durable = EMPTY_STATE;
   isWatched = false;
-  state: ToyState;
-  /** Called with every applied entry, in order. */
-  onApply: (entry: LogEntry) => void = () => {};
+  /** While held, `apply` and `installSnapshot` wait. */
+  applying = new Gate();
+  /** While held, the chunks of a snapshot are not written. */
+  receiving = new Gate();
+  /** Reading a snapshot fails. */
+  isUnreadable = false;
+  chunkBytes = 1024;
+  onApply?: (entry: LogEntry) => void;
+  /** The snapshot of the last transfer. */
+  received!: ToyIncoming;
 
-  constructor(private readonly volume: ToyVolume) {
-    this.state = volume.durable;
-  }
-
-  get lastApplied(): LogIndex {
+  get lastApplied() {
     return this.state.index;
   }
 
-  admitProposal(payload: Buffer): Buffer {
-    return payload;
+  /** Forgets all that is not durable. Calls that wait at a gate never resolve. */
+  restart(): void {
+    this.state = this.durable;
+    this.isWatched = false;
+    this.applying = new Gate();
+    this.receiving = new Gate();
   }
 
-  checkEntry(): void {}
+  admitProposal = (payload: Buffer) => payload;
+
+  checkEntry() {}
 
   apply(entries: readonly LogEntry[]): void | Promise<void> {
-    if (this.volume.applying.isHeld) {
-      return this.volume.applying.pass().then(() => this.#apply(entries));
+    if (this.applying.isHeld) return this.applying.pass().then(() => this.apply(entries));
+    for (const entry of entries) {
+      const { index, term, payload } = entry;
+      assert.equal(index, this.state.index + 1, 'entries are applied in their order');
+      const commands = [...this.state.commands, payload.toString()].filter(Boolean);
+      this.state = { index, term, commands };
+      this.onApply?.(entry);
     }
-    this.#apply(entries);
   }
 
-  async persist(): Promise<{ index: LogIndex; term: Term }> {
-    if (this.isAlive && this.state.index >= this.volume.durable.index) {
-      this.volume.durable = this.state;
-    }
+  async persist() {
+    if (this.state.index >= this.durable.index) this.durable = this.state;
     return this.state;
   }
 
-  async openSnapshot(
-    configurationAt: (index: LogIndex) => Configuration,
-  ): Promise<OutgoingSnapshot> {
-    if (this.volume.isUnreadable) throw new Error('snapshot can not be read');
+  async openSnapshot(configurationAt: (index: number) => Configuration) {
+    if (this.isUnreadable) throw new Error('snapshot can not be read');
     const { index, term } = this.state;
-    const bytes = serialise(this.state);
-    const { chunkBytes } = this.volume;
-    let offset = 0;
+    const unsent = [...Buffer.from(MAGIC + JSON.stringify(this.state))];
     return {
       marker: { index, term, configuration: configurationAt(index) },
-      nextChunk: async () => {
-        if (offset >= bytes.length) return null;
-        const chunk = bytes.subarray(offset, offset + chunkBytes);
-        offset += chunk.length;
-        return chunk;
-      },
+      nextChunk: async () =>
+        unsent.length > 0 ? Buffer.from(unsent.splice(0, this.chunkBytes)) : null,
       close: async () => {},
     };
   }
 
-  async receiveSnapshot(): Promise<ToyIncoming> {
-    return (this.volume.received = new ToyIncoming(this.volume.receiving));
+  async receiveSnapshot() {
+    return (this.received = new ToyIncoming(this.receiving));
   }
 
-  async installSnapshot(marker: SnapshotMarker, incoming: ToyIncoming): Promise<void> {
-    await this.volume.applying.pass();
-    const state = incoming.read();
-    if (state.index !== marker.index) {
-      throw new InvariantError(`snapshot of ${state.index} under marker ${marker.index}`);
-    }
-    if (!this.isAlive) return;
-    this.state = state;
-    this.volume.isUnreadable = false;
-  }
-
-  #apply(entries: readonly LogEntry[]): void {
-    for (const entry of entries) {
-      if (!this.isAlive) return;
-      if (entry.index !== this.state.index + 1) {
-        throw new InvariantError(
-          `entry ${entry.index} was applied after entry ${this.state.index}`,
-        );
-      }
-      const commands = [...this.state.commands];
-      if (entry.payload.length > 0) commands.push(entry.payload.toString());
-      this.state = { index: entry.index, term: entry.term, commands };
-      this.onApply(entry);
-    }
+  async installSnapshot(marker: SnapshotMarker, incoming: ToyIncoming) {
+    await this.applying.pass();
+    this.state = incoming.read();
+    assert.equal(this.state.index, marker.index, 'a snapshot matches its marker');
+    this.isUnreadable = false;
   }
 }
 
-export class ToyIncoming implements IncomingSnapshot {
-  #bytes: Buffer | null = Buffer.alloc(0);
+class ToyIncoming implements IncomingSnapshot {
+  #text = '';
+  #isAbandoned = false;
 
   constructor(private readonly gate: Gate) {}
 
-  async write(data: Buffer): Promise<void> {
+  async write(data: Buffer) {
     await this.gate.pass();
-    this.#bytes = Buffer.concat([this.#received(), data]);
+    assert.ok(!this.#isAbandoned);
+    this.#text += data.toString();
   }
 
-  async finish(): Promise<void> {
-    const bytes = this.#received();
-    if (bytes.length < 4 || crc32(bytes.subarray(4)) !== bytes.readUInt32BE(0)) {
-      throw new Error('snapshot is damaged');
-    }
+  async finish() {
+    this.read();
   }
 
-  async abandon(): Promise<void> {
-    this.#bytes = null;
+  async abandon() {
+    this.#isAbandoned = true;
   }
 
-  read(): ToyState {
-    return JSON.parse(this.#received().subarray(4).toString()) as ToyState;
+  /** @throws SyntaxError if the snapshot is damaged */
+  read() {
+    assert.ok(!this.#isAbandoned);
+    return JSON.parse(this.#text.slice(MAGIC.length)) as typeof EMPTY_STATE;
   }
-
-  #received(): Buffer {
-    if (!this.#bytes) throw new InvariantError('a snapshot was used after it had been abandoned');
-    return this.#bytes;
-  }
-}
-
-/** Four bytes of checksum, then JSON. */
-function serialise(state: ToyState): Buffer {
-  const body = Buffer.from(JSON.stringify(state));
-  const checksum = Buffer.alloc(4);
-  checksum.writeUInt32BE(crc32(body));
-  return Buffer.concat([checksum, body]);
 }

@@ -1,3 +1,4 @@
+import * as op from '../../kv/support.js';
 import type { Member } from '../../../src/member/member.js';
 import * as api from '../../../src/rpc/generated/etcdserverpb.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
@@ -24,14 +25,14 @@ export async function runKvClient(sim: Simulation, random: SeededRandom): Promis
 }
 
 function write({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
-  const [key, other] = random.shuffle(KEYS);
+  const [key = '', other = ''] = random.shuffle(KEYS);
   const revision = Math.max(1, oracle.model.revision - random.below(20));
   const value = Buffer.alloc(
     random.chance(0.02) ? LARGE_VALUE_BYTES : 8,
     random.word().toString(36),
   );
   const put = { key, value, prevKv: true };
-  if (random.chance(0.5)) return oracle.write(member, 'put', api.PutRequest.encode(put));
+  if (random.chance(0.5)) return oracle.put(member, put);
   if (random.chance(0.05)) {
     return oracle.write(member, 'compact', api.CompactionRequest.encode({ revision }));
   }
@@ -44,7 +45,6 @@ function write({ oracle }: Simulation, member: Member, random: SeededRandom): Pr
     );
   }
   const target = api.Compare_CompareTarget.MOD;
-  const get = { request: { case: 'requestRange', value: { key } } } as const;
   const txn = api.TxnRequest.encode({
     compare: [
       {
@@ -54,18 +54,14 @@ function write({ oracle }: Simulation, member: Member, random: SeededRandom): Pr
         targetUnion: { case: 'modRevision', value: revision },
       },
     ],
-    success: [
-      { request: { case: 'requestPut', value: put } },
-      { request: { case: 'requestDeleteRange', value: { key: other } } },
-      get,
-    ],
-    failure: [get],
+    success: [op.put(key, put), op.del(other), op.get(key)],
+    failure: [op.get(key)],
   });
   return oracle.write(member, 'txn', txn);
 }
 
 function read({ oracle }: Simulation, member: Member, random: SeededRandom): Promise<unknown> {
-  const [key, other] = random.shuffle(KEYS);
+  const [key = '', other = ''] = random.shuffle(KEYS);
   if (random.chance(0.15)) return oracle.read(member, { key }, { key: other });
   const revision = random.chance(0.1)
     ? Math.max(1, oracle.model.revision + 2 - random.below(40))

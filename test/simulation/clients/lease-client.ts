@@ -1,6 +1,5 @@
 import { KvError } from '../../../src/kv/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
@@ -25,7 +24,7 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
     assertInvariant(
       !oracle.model.leases.has(id),
       'leases',
-      () => `a member denies lease ${id}, which exists`,
+      `a member denies lease ${id}, which exists`,
     );
   const renew = async (member: Member): Promise<void> => {
     const receivedMs = scheduler.nowMs;
@@ -41,11 +40,10 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
     assertInvariant(
       ttlSeconds <= grantedTtlSeconds + 1,
       'leases',
-      () => `lease ${id} has ${ttlSeconds} s left`,
+      `lease ${id} has ${ttlSeconds} s left`,
     );
   };
-  const attach = (member: Member) =>
-    oracle.write(member, 'put', PutRequest.encode({ key: `l${random.below(6)}`, lease: id }));
+  const attach = (member: Member) => oracle.put(member, { key: `l${random.below(6)}`, lease: id });
   const revoke = async (member: Member): Promise<void> => {
     await member.leaseRevoke(id).catch((error: unknown) => {
       if (!(error instanceof KvError)) throw error;

@@ -1,20 +1,26 @@
-import { clientServices } from '../../../src/api/services.js';
-import type { Channel } from '../../../src/client/channel.js';
+import { LinkChannel } from '../../../src/embed/link-channel.js';
+import type { Clock } from '../../../src/lib/clock.js';
+import { MemoryLink } from '../../../src/testing/memory-link.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { CoordinationError } from '../../../src/coordination/errors.js';
-import type { Coordinator, Lock } from '../../../src/coordination/index.js';
+import type { Lock } from '../../../src/coordination/index.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
-import { memoryChannel } from '../../memory-channel.js';
 import type { Host } from '../cluster.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
-import { SimChannel } from './sim-channel.js';
+
+/** Mean delay between application and member, in one direction. */
+const DELAY_MS = 0.5;
+/** How often an application checks its connections. */
+const POLL_MS = 250;
+/** A silent connection is closed after a keepalive interval and its timeout. */
+const KEEPALIVE_MS = 8_500;
 
 /** Applications compete for a lock. After the faults each must get it once more. */
 export async function runLockClients(
@@ -32,7 +38,7 @@ export async function runLockClients(
  */
 class Application extends Machine {
   readonly #clock: SimClock;
-  readonly #coordinator: Coordinator;
+  readonly #coordinator;
   #unreachable: readonly Machine[] = [];
   #held: Lock | null = null;
   #lastToken = 0;
@@ -50,17 +56,12 @@ class Application extends Machine {
       rate: 1,
       jitterMs: 0.5,
     }));
-    const connection = {
-      scheduler,
-      random,
-      from: this,
-      isCut: (to: Machine) => this.#unreachable.includes(to),
-      servicesOn,
-    };
-    const client = new ClusterClient(
-      cluster.hosts.map((host) => new SimChannel(connection, host)),
-      { clock, random },
-    );
+    const channels = cluster.hosts.map((host) => {
+      const link = new MemoryLink(this.#across(host, clock));
+      void sim.spawn(this.#keepConnected(host, link));
+      return new LinkChannel(link, { endpoint: host.name, clock });
+    });
+    const client = new ClusterClient(channels, { clock, random });
     const process = { host: this.name, pid: 1, unixMs: () => scheduler.nowMs };
     this.#coordinator = createCoordinator({
       client,
@@ -97,7 +98,7 @@ class Application extends Machine {
     assertInvariant(
       this.all.every((other) => other.#lastToken < lock.token),
       'locks',
-      () => `${holder}, after a greater one`,
+      `${holder}, after a greater one`,
     );
     this.#lastToken = lock.token;
     this.#held = lock;
@@ -107,11 +108,7 @@ class Application extends Machine {
       const holders = this.all.filter(
         (other) => other.status === 'up' && other.#held?.signal.aborted === false,
       );
-      assertInvariant(
-        holders.length === 1,
-        'locks',
-        () => `${holder}, and so does another application`,
-      );
+      assertInvariant(holders.length === 1, 'locks', `${holder}, and so does another application`);
       await this.#clock.sleep(this.random.real(5, 60));
     }
     this.#held = null;
@@ -123,26 +120,39 @@ class Application extends Machine {
   /** Pauses the process, or cuts it off from some or all members. */
   #stall(): void {
     const { cluster, scheduler } = this.sim;
-    if (this.random.chance(0.5)) cluster.pause(this);
+    if (this.random.chance(0.5)) this.pause();
     else this.#unreachable = cluster.hosts.filter(() => this.random.chance(0.7));
     scheduler.after(this.random.logUniform(20, 8_000), `${this.name} continues`, () => {
-      cluster.resume(this);
+      scheduler.resume(this);
       this.#unreachable = [];
     });
   }
-}
 
-const channels = new WeakMap<Member, Channel>();
-
-/** The real gRPC services of the member on a machine, created with the first call. */
-function servicesOn(machine: Machine): Channel | null {
-  const member = (machine as Host).serving;
-  if (member === null) return null;
-  if (!channels.has(member)) {
-    const { clock, random } = Member.inspect(member).environment;
-    const { maxRequestBytes } = member.options;
-    const { tables } = clientServices(member, silentLogger, { maxRequestBytes, clock, random });
-    channels.set(member, memoryChannel(tables, clock, maxRequestBytes).channel);
+  /** Connects to each new process of a member, whose real services answer the calls. */
+  async #keepConnected(host: Host, link: MemoryLink): Promise<never> {
+    let connected: Member | null = null;
+    for (let silentMs = 0; ; await this.#clock.sleep(POLL_MS)) {
+      silentMs =
+        this.#unreachable.includes(host) || host.status === 'paused' ? silentMs + POLL_MS : 0;
+      if (connected !== host.serving || silentMs >= KEEPALIVE_MS) link.disconnect();
+      if (link.connection || silentMs > 0 || !host.serving) continue;
+      connected = host.serving;
+      const { clock, random } = Member.inspect(connected).environment;
+      link.connectTo(connected, { clock, random }, this.#across(host, clock));
+    }
   }
-  return channels.get(member) ?? null;
+
+  /** The clock of one end of the link to `host`. It delays frames, and holds them during a cut. */
+  #across(host: Host, clock: Clock): Clock {
+    const deliver = async (task: () => void) => {
+      await clock.sleep(this.random.exponential(DELAY_MS));
+      while (this.#unreachable.includes(host)) await clock.sleep(POLL_MS);
+      task();
+    };
+    return {
+      now: () => clock.now(),
+      sleep: (ms) => clock.sleep(ms),
+      defer: (task) => void this.sim.spawn(deliver(task)),
+    };
+  }
 }

@@ -143,12 +143,10 @@ export class Watcher {
 
   #expected(through: number) {
     const { key: first, rangeEnd, noPut, noDelete } = this.#request;
-    return Array.from({ length: through + 1 - this.#next }, (_, offset) => this.#next + offset)
-      .flatMap((revision) =>
-        this.sim.oracle.model.eventsAt(revision).map((change) => ({ ...change, revision })),
-      )
+    return this.sim.oracle.model
+      .eventsBetween(this.#next, through)
       .filter(({ key }) => key === first || (key > first && key < rangeEnd))
-      .filter(({ event }) => (event['type'] === 'DELETE' ? !noDelete : !noPut));
+      .filter(({ event }) => (event.type === 'DELETE' ? !noDelete : !noPut));
   }
 
   #violate(text: string): void {

@@ -4,10 +4,8 @@ import {
   Replica as ReplicaMessage,
 } from '../../../src/rpc/generated/raftkv.join.js';
 import { ClusterDescription } from '../../../src/rpc/generated/raftkv.raft.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { ADMIT_TIMEOUT_MS } from '../../../src/transport/join.js';
-import type { DiscoveryFaults } from './profile.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
@@ -27,8 +25,8 @@ interface Listing {
 
 /** The addresses of the replicas, their discovery, and the calls of proto/join.proto. */
 export class Addresses {
-  faults: DiscoveryFaults;
-  readonly #random: SeededRandom;
+  faults;
+  readonly #random;
   readonly #owners = new Map<string, Replica>();
   readonly #listings: Listing[] = [];
 

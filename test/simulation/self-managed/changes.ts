@@ -25,19 +25,20 @@ export function checkChange(
   after: Configuration,
 ): void {
   const { cluster } = leader;
+  const members = [...after.voters, ...after.learners];
   const isStepOfVoters = textOf(before) !== textOf(after);
-  const isRemoved = (id: MemberId) => cluster.removedByHand.has(id) && !isIn(after, id);
+  const isRemoved = (id: MemberId) => cluster.removedByHand.has(id) && !members.includes(id);
   const isByHand = world.profile.isStatic || before.voters.some(isRemoved);
   // The second half of a joint change has no choice, and only drops a condition.
   if (!isStepOfVoters || isByHand || before.outgoingVoters) return;
   world.count('change: of the voters');
-  const describe = (problem: string) => (): string => {
-    const members = [...after.voters, ...after.learners].map((id) => {
+  const describe = (problem: string): string => {
+    const truths = members.map((id) => {
       const process = cluster.processes.get(id);
       return `${shortId(id)} ${process?.replica.name ?? '-'} ${truthOf(world, leader, process)}`;
     });
     const change = `from ${textOf(before)} to ${textOf(after)}`;
-    return `${leader.name} changes the voters ${change}: ${problem} (${members.join(', ')})`;
+    return `${leader.name} changes the voters ${change}: ${problem} (${truths.join(', ')})`;
   };
 
   const { length } = after.voters;
@@ -50,9 +51,7 @@ export function checkChange(
 
   // After a pause, the leader reads replies of any age.
   if (leader.condition.changedMs > unnoticedSinceMs(world)) return;
-  const cases = [
-    ...possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])]),
-  ];
+  const cases = possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])]);
   const canCommit = cases.filter((working) => toleranceOf(after, working) >= 0);
   assertInvariant(canCommit.length > 0, 'live majority', describe('no majority works'));
   const isAskedFor = length < before.voters.length && world.askedVoters.has(length);
@@ -72,20 +71,14 @@ function toleranceOf(configuration: Configuration, working: readonly MemberId[])
 }
 
 /** Each set of working members that the leader may believe in. */
-function* possibleCases(
-  world: World,
-  leader: MemberProcess,
-  [id, ...others]: readonly MemberId[],
-): Generator<MemberId[]> {
-  if (id === undefined) {
-    yield [];
-    return;
+function possibleCases(world: World, leader: MemberProcess, ids: MemberId[]): MemberId[][] {
+  let cases: MemberId[][] = [[]];
+  for (const id of ids) {
+    const truth = truthOf(world, leader, leader.cluster.processes.get(id));
+    const withIt = cases.map((working) => [id, ...working]);
+    cases = { works: withIt, fails: cases, either: [...cases, ...withIt] }[truth];
   }
-  const truth = truthOf(world, leader, leader.cluster.processes.get(id));
-  for (const working of possibleCases(world, leader, others)) {
-    if (truth !== 'works') yield working;
-    if (truth !== 'fails') yield [id, ...working];
-  }
+  return cases;
 }
 
 /** A member that was asked to stop may count as gone. That is the allowance for leaving. */
@@ -101,10 +94,6 @@ function truthOf(world: World, leader: MemberProcess, member: MemberProcess | un
 function unnoticedSinceMs({ scheduler, profile }: World): number {
   const delayMs = profile.network.reorder > 0 ? MAX_OVERTAKEN_MS : 0;
   return scheduler.nowMs - delayMs - UNNOTICED_TIMEOUTS * profile.raft.electionTimeoutMs;
-}
-
-function isIn({ voters, learners }: Configuration, id: MemberId): boolean {
-  return voters.includes(id) || learners.includes(id);
 }
 
 function textOf(configuration: Configuration): string {

@@ -1,7 +1,6 @@
 import { KvError } from '../../../src/kv/errors.js';
 import { MemberError } from '../../../src/member/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { Oracle } from '../oracle.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
@@ -29,8 +28,8 @@ export async function writeAndRead(world: World, replica: Replica): Promise<bool
 }
 
 function write(world: World, replica: Replica): Promise<boolean> {
-  const put = PutRequest.encode({ key: `k${world.random.below(4)}` });
-  return request(world, replica, (member, oracle) => oracle.write(member, 'put', put));
+  const put = { key: `k${world.random.below(4)}` };
+  return request(world, replica, (member, oracle) => oracle.put(member, put));
 }
 
 /** The oracle checks that the read shows every write that was acknowledged. */

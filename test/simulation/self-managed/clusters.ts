@@ -1,10 +1,10 @@
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
 import type { NewIdentity } from '../../../src/lifecycle/decision.js';
-import { Member } from '../../../src/member/member.js';
+import type { Member } from '../../../src/member/member.js';
 import type { Configuration } from '../../../src/raft/messages.js';
 import { Invariants, isMajority } from '../invariants.js';
 import { Oracle } from '../oracle.js';
-import { raftOf } from '../raft-of.js';
+import { beforeApply, raftOf } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { checkChange } from './changes.js';
 import { writeAfterElection } from './clients.js';
@@ -55,7 +55,7 @@ export class Cluster {
   /** Also a parent that was only cut off, and has gone on, must stay below the first revision. */
   checkRaise(): void {
     const used = this.parent?.oracle.model.revision ?? 0;
-    const text = () => `a repair begins at revision ${this.firstRevision}, after ${used}`;
+    const text = `a repair begins at revision ${this.firstRevision}, after ${used}`;
     assertInvariant(this.firstRevision > used, 'rising revisions', text);
   }
 
@@ -115,7 +115,7 @@ export class Clusters {
     this.#all.set(identity.clusterId, cluster);
     if (identity.initialMembers.length > 0 && this.world.checksConsensus) {
       const hasSeenOther = [...replica.seenClusters].some((id) => id !== identity.clusterId);
-      const text = () => `${replica.name} bootstraps a cluster, although it has seen another one`;
+      const text = `${replica.name} bootstraps a cluster, although it has seen another one`;
       const isAllowed = !hasSeenOther || this.established.includes(cluster);
       this.world.guard(() => assertInvariant(isAllowed, 'one cluster', text));
       cluster.initialMembers.set(replica, this.#sights.get(replica) ?? new Map());
@@ -127,15 +127,12 @@ export class Clusters {
   observe(process: MemberProcess, member: Member): void {
     if (member.clusterId !== process.cluster.id) this.#onRepaired(process, member);
     const { invariants, oracle } = process.cluster;
-    const { applier } = Member.inspect(member);
-    const apply = applier.apply.bind(applier);
-    applier.apply = (entries) => {
+    beforeApply(member, (lastApplied, entries) =>
       this.world.guard(() => {
-        invariants.onApply(process, raftOf(member), applier.lastApplied, entries);
+        invariants.onApply(process, raftOf(member), lastApplied, entries);
         oracle.apply(entries);
-      });
-      return apply(entries);
-    };
+      }),
+    );
   }
 
   #onRepaired(process: MemberProcess, member: Member): void {
@@ -189,15 +186,14 @@ export class Clusters {
         assertInvariant(
           !wasMember && !(isRival && isStillMember && !earlier.initialMembers.has(replica)),
           'one cluster',
-          () =>
-            `${replica.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
+          `${replica.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
         );
       }
     }
     assertInvariant(
       remaining.length > 0 || cluster.firstRevision > earlier.oracle.model.revision,
       'rising revisions',
-      () => `a new cluster begins at revision ${cluster.firstRevision}`,
+      `a new cluster begins at revision ${cluster.firstRevision}`,
     );
   }
 }

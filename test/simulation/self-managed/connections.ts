@@ -1,7 +1,7 @@
-import type { PeerAddress, PeerClient, Transport } from '../../../src/raft/ports.js';
+import { createTransport } from '../../../src/testing/simulation/network.js';
+import type { PeerAddress } from '../../../src/raft/ports.js';
 import type { Introduction } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { Handshake, HandshakeAnswer } from '../../../src/transport/handshake.js';
-import type { RpcName } from '../../../src/transport/messages.js';
 import { PORT_CLOSED } from './addresses.js';
 import type { MemberProcess } from './member-process.js';
 import type { World } from './world.js';
@@ -24,7 +24,7 @@ interface Link {
 export class Connections {
   /** Its address in the network, which would otherwise route by the member ID. */
   readonly endpoint = ++endpoints;
-  readonly transport: Transport & PeerClient;
+  readonly transport;
   handshake!: Handshake;
   readonly #boot: number;
   readonly #urls = new Map<bigint, readonly string[]>();
@@ -38,25 +38,15 @@ export class Connections {
     readonly process: MemberProcess,
   ) {
     this.#boot = process.boot;
-    const { network } = world;
-    const sending = { ...network.transport(process), ...network.peerClient(process) };
-    const routed = <Name extends RpcName>(name: Name) =>
-      (async (peer: bigint, args: never, timeoutMs: number) => {
+    const sending = world.network.transport(process);
+    this.transport = createTransport(
+      async (rpc, peer, args, timeoutMs) => {
         if (!this.peerOf(peer)) await this.#attempts.get(peer);
         const to = this.peerOf(peer);
-        return to ? sending[name](to.endpoint, args, timeoutMs) : null;
-      }) as (typeof sending)[Name];
-    this.transport = {
-      requestVote: routed('requestVote'),
-      appendEntries: routed('appendEntries'),
-      installSnapshot: routed('installSnapshot'),
-      timeoutNow: routed('timeoutNow'),
-      forwardProposals: routed('forwardProposals'),
-      readIndex: routed('readIndex'),
-      forwardRequest: routed('forwardRequest'),
-      callPeer: routed('callPeer'),
-      isDown: async (peer) => !this.peerOf(peer) && this.#closedPorts.has(peer),
-    };
+        return to ? sending[rpc](to.endpoint, args, timeoutMs) : null;
+      },
+      async (peer) => !this.peerOf(peer) && this.#closedPorts.has(peer),
+    );
   }
 
   /** The process that gets the messages for a member. */

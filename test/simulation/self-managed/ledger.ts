@@ -1,9 +1,9 @@
-import { CommandKind } from '../../../src/kv/commands.js';
+import { rangeOf } from '../../kv/support.js';
+import { put } from '../../member/support.js';
 import type { KvResult } from '../../../src/kv/results.js';
 import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import { judge } from '../../../src/member/status/verdict.js';
-import { PutRequest, RangeRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import { DATABASES } from '../../../src/storage/disk.js';
 import type { Volume } from '../../../src/testing/simulation/volume.js';
 import { DurableLog } from '../durable-log.js';
@@ -14,7 +14,7 @@ import type { World } from './world.js';
 
 /** Each write has a key of its own, which can be found in responses and on disks. */
 const KEY = /write-\d+;/g;
-const ALL_KEYS = RangeRequest.decode(RangeRequest.encode({ key: '\0', rangeEnd: '\0' }));
+const ALL_KEYS = rangeOf({ key: '\0', rangeEnd: '\0' });
 
 interface Write {
   readonly key: string;
@@ -59,9 +59,7 @@ export class Ledger {
     const write: Write = { key, environment, sentMs: this.world.scheduler.nowMs };
     this.#writes.set(key, write);
     return request(this.world, replica, async (member) => {
-      await promised((done) =>
-        member.propose(CommandKind.put, PutRequest.encode({ key }), {}, done),
-      );
+      await put(member, key);
       write.by = member;
     });
   }
@@ -84,7 +82,7 @@ export class Ledger {
     const foreign = keys
       .map((key) => this.#writes.get(key)!)
       .find((write) => write.environment !== environment && write.sentMs > this.clonedMs);
-    const text = () => `${name} in ${environment} has ${foreign?.key} of ${foreign?.environment}`;
+    const text = `${name} in ${environment} has ${foreign?.key} of ${foreign?.environment}`;
     assertInvariant(foreign === undefined, 'separate environments', text);
 
     const own = process?.connections;
@@ -96,26 +94,25 @@ export class Ledger {
     assertInvariant(
       expected === keys.join(''),
       'equal states',
-      () => `${name} and another member with its leader differ at revision ${revision}`,
+      `${name} and another member with its leader differ at revision ${revision}`,
     );
   }
 
   /** Call it when the world has calmed down, and no client writes. */
   async checkEnd(): Promise<void> {
     const { world } = this;
-    const healthy = await world.finish(
+    const answers = await world.finish(
       'the last reads',
       Promise.all(world.replicas.map((replica) => this.#readIfHealthy(replica))),
     );
-    for (const one of healthy.flat()) {
+    const healthy = answers.flat();
+    for (const one of healthy) {
       const { name, environment } = one.replica;
-      const other = healthy
-        .flat()
-        .find(
-          ({ replica, keys }) =>
-            replica.environment === environment && keys.join() !== one.keys.join(),
-        );
-      const text = () => `${name} and ${other?.replica.name} differ, and both report health`;
+      const other = healthy.find(
+        ({ replica, keys }) =>
+          replica.environment === environment && keys.join() !== one.keys.join(),
+      );
+      const text = `${name} and ${other?.replica.name} differ, and both report health`;
       assertInvariant(other === undefined, 'health', text);
       // A repair may lose the writes of the cluster that it replaces.
       const { ancestors } = one.member.identity.timeline;
@@ -123,13 +120,13 @@ export class Ledger {
         .filter((write) => write.environment === environment)
         .filter(({ by }) => !ancestors.includes(by!.identity.timeline.id))
         .find(({ key }) => !one.keys.includes(key));
-      assertInvariant(!lost, 'no silent loss', () => `${name} lacks ${lost?.key} and is healthy`);
+      assertInvariant(!lost, 'no silent loss', `${name} lacks ${lost?.key} and is healthy`);
     }
     const stored = this.#onDisks(() => DATABASES);
     const kept = [...this.#spared, ...this.#acknowledged().map(({ key }) => key)];
     const deleted = kept.find((key) => !stored.has(key));
-    assertInvariant(!deleted, 'no deleted data', () => `${deleted} is on no disk any more`);
-    world.count(healthy.flat().length > 0 ? 'end: healthy' : 'end: a problem is reported');
+    assertInvariant(!deleted, 'no deleted data', `${deleted} is on no disk any more`);
+    world.count(healthy.length > 0 ? 'end: healthy' : 'end: a problem is reported');
   }
 
   async #readIfHealthy(replica: Replica) {

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { override } from '../override.js';
+import { override } from '../inspect.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
 import { type Mistake, runMistakesSeed } from './run-mistakes.js';
 import { mutateDiscovery, type WorldOptions } from './world.js';

@@ -3,8 +3,7 @@ import { test } from 'node:test';
 import { SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
 import type { Discovery } from '../../../src/lifecycle/survey.js';
 import { Member } from '../../../src/member/member.js';
-import { override } from '../override.js';
-import { raftOf } from '../raft-of.js';
+import { override, raftOf } from '../inspect.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
 import { setVoters } from './faults.js';
 import { calm, type Profile } from './profile.js';
@@ -177,7 +176,7 @@ test('the simulator detects a leader that gives votes to learners whose disks ha
   const growTo5 = async (options: Partial<WorldOptions>): Promise<void> => {
     const world = new World({ ...options, seed: 1, profile: calm });
     const replicas = world.add(5);
-    await world.until('readiness', () => replicas.every(({ isReady }) => isReady));
+    await world.untilReady();
     await world.pass(1_000);
     const learners = replicas.filter(({ serving }) => serving?.membership.isLearner);
     for (const { diskHang } of learners) diskHang.set(true);

@@ -55,7 +55,7 @@ export async function runOutage(world: World): Promise<void> {
     assertInvariant(
       scheduler.nowMs < beginMs + SERVED_WITHIN_MS,
       'progress',
-      () => `a majority works without ${victims.map(({ name }) => name).join()}, and serves nobody`,
+      `a majority works without ${victims.map(({ name }) => name).join()}, and serves nobody`,
     );
     void writeAndRead(world, random.pick(others)).then((isServed) => {
       if (isServed) servedMs = scheduler.nowMs;
@@ -82,7 +82,7 @@ function healthCheckOf(world: World): (asked: Replica) => void {
       assertInvariant(
         health === undefined || health.tolerance < 0 || commits() !== before,
         'health',
-        () => `${asked.name} calls a cluster healthy that commits nothing`,
+        `${asked.name} calls a cluster healthy that commits nothing`,
       );
     });
   };

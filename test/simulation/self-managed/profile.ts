@@ -1,56 +1,64 @@
-import { defaultRaftOptions, type RaftOptions } from '../../../src/raft/options.js';
-import type { DiskSpeed } from '../../../src/testing/simulation/disk.js';
-import { type NetworkFaults, perfectNetwork } from '../../../src/testing/simulation/links.js';
+import { defaultRaftOptions } from '../../../src/raft/options.js';
+import { perfectNetwork } from '../../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { DEPLOYS } from './deploys.js';
 import { FAULTS } from './faults.js';
 import { AFFLICTIONS } from './outage.js';
 
-/** Everything that is drawn once for a self-managed cluster. */
-export interface Profile {
-  readonly voters: number;
+const DEFAULTS = {
+  voters: 3,
   /** The number of replicas at the start. */
-  readonly replicas: number;
+  replicas: 3,
   /** Each replica draws one. The empty name is no zone. */
-  readonly zones: readonly string[];
+  zones: [''],
   /** The replicas run with `--initial-cluster` instead of `--join`. */
-  readonly isStatic?: boolean;
+  isStatic: false,
   /** They run with `--restore-from`. */
-  readonly hasBackups?: boolean;
+  hasBackups: false,
   /** The data directories end with their processes. */
-  readonly isTemporary: boolean;
+  isTemporary: false,
   /** With `isTemporary`: they end only when their members have left, as without `dataDir`. */
-  readonly keepsFiles?: boolean;
+  keepsFiles: false,
   /** Probability that a replica has another address after a restart. */
-  readonly addressChange: number;
-  readonly discovery: DiscoveryFaults;
-  readonly raft: RaftOptions;
-  readonly network: NetworkFaults;
-  readonly disk: DiskSpeed;
-  readonly deploys: readonly (keyof typeof DEPLOYS)[];
+  addressChange: 0,
+  discovery: {
+    /** A result shows the addresses of up to this time ago. */
+    maxAgeMs: 0,
+    /** Probability that a result lacks an address, and that there is no result. */
+    omission: 0,
+    failure: 0,
+    /** An address disappears while its process is down, as in Docker. Kubernetes keeps it. */
+    needsProcess: false,
+  },
+  raft: {
+    ...defaultRaftOptions,
+    electionTimeoutMs: 200,
+    heartbeatIntervalMs: 50,
+    pollIntervalMs: 50,
+  },
+  network: perfectNetwork,
+  disk: { writeMs: 0.1, syncMs: 1 },
   /** How long a deploy waits for readiness. A limit is a fault: it can cost the majority. */
-  readonly readyWithinMs: number;
+  readyWithinMs: Infinity,
+  /** Probability that one of the faults follows a step of a bootstrap or of a change at once. */
+  ambush: 0,
+  /** Faults destroy data even if the majority is lost with them. */
+  isReckless: false,
+  /** How long deploys and faults begin. */
+  faultsMs: 6_000,
+};
+
+/** Everything that is drawn once for a self-managed cluster. */
+export interface Profile extends Readonly<typeof DEFAULTS> {
+  readonly deploys: (keyof typeof DEPLOYS)[];
   /** Mean time between two faults of a kind, in milliseconds. */
   readonly faults: Partial<Record<keyof typeof FAULTS, number>>;
-  /** Probability that one of these faults follows a step of a bootstrap or of a change at once. */
-  readonly ambush: number;
-  /** Faults destroy data even if the majority is lost with them. */
-  readonly isReckless: boolean;
-  /** How long deploys and faults begin. */
-  readonly faultsMs: number;
-  /** What an outage does to replicas after that time. Empty: there is no outage. */
-  readonly afflictions: readonly (keyof typeof AFFLICTIONS)[];
+  /** What an outage does to replicas after `faultsMs`. Empty: there is no outage. */
+  readonly afflictions: (keyof typeof AFFLICTIONS)[];
 }
 
-export interface DiscoveryFaults {
-  /** A result shows the addresses of up to this time ago. */
-  readonly maxAgeMs: number;
-  /** Probability that a result lacks an address, and that there is no result. */
-  readonly omission: number;
-  readonly failure: number;
-  /** An address disappears while its process is down, as in Docker. Kubernetes keeps it. */
-  readonly needsProcess: boolean;
-}
+/** Three replicas with persistent directories, and neither deploys nor faults. */
+export const calm: Profile = { ...DEFAULTS, deploys: [], faults: {}, afflictions: [] };
 
 export function drawProfile(random: SeededRandom): Profile {
   const voters = random.pick([1, 3, 3, 3, 3, 3, 3, 3, 5, 5]);
@@ -61,6 +69,7 @@ export function drawProfile(random: SeededRandom): Profile {
   const faults = someOf(Object.keys(FAULTS), random.pick([0, 0.15, 0.3, 0.5]));
   const hasFaults = faults.length > 0;
   return {
+    ...calm,
     voters,
     replicas: voters + random.pick([0, 0, 1, 1, 2, 3]),
     zones: random.pick([[''], ['a', 'b'], ['a', 'b', 'c'], ['a', 'b', 'c'], ['a', 'a', 'b', '']]),
@@ -94,28 +103,3 @@ export function drawProfile(random: SeededRandom): Profile {
     afflictions: someOf(Object.keys(AFFLICTIONS) as Profile['afflictions'], 0.2),
   };
 }
-
-/** Three replicas with persistent directories, and neither deploys nor faults. */
-export const calm: Profile = {
-  voters: 3,
-  replicas: 3,
-  zones: [''],
-  isTemporary: false,
-  addressChange: 0,
-  discovery: { maxAgeMs: 0, omission: 0, failure: 0, needsProcess: false },
-  raft: {
-    ...defaultRaftOptions,
-    electionTimeoutMs: 200,
-    heartbeatIntervalMs: 50,
-    pollIntervalMs: 50,
-  },
-  network: perfectNetwork,
-  disk: { writeMs: 0.1, syncMs: 1 },
-  deploys: [],
-  readyWithinMs: Infinity,
-  faults: {},
-  ambush: 0,
-  isReckless: false,
-  faultsMs: 6_000,
-  afflictions: [],
-};

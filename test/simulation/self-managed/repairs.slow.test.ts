@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { override } from '../override.js';
+import { override } from '../inspect.js';
 import { runRepairSeed } from './run-repair.js';
 import type { WorldOptions } from './world.js';
 

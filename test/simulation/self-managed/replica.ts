@@ -1,7 +1,5 @@
-import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { identifyCluster, type InitialMember } from '../../../src/config/initial-cluster.js';
 import { raisedRevision } from '../../../src/kv/timeline.js';
-import type { Logger } from '../../../src/lib/logger.js';
 import type { Resources } from '../../../src/lib/resources.js';
 import type { NewIdentity, Policy } from '../../../src/lifecycle/decision.js';
 import { Lifecycle } from '../../../src/lifecycle/lifecycle.js';
@@ -17,7 +15,6 @@ import { readMemberMarker } from '../../../src/storage/member-store.js';
 import { CHECKPOINT_FILE } from '../../../src/storage/raft-store.js';
 import { SET_ASIDE } from '../../../src/storage/set-aside.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
-import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import {
   type CrashMode,
@@ -25,7 +22,7 @@ import {
   type VolumeImage,
 } from '../../../src/testing/simulation/volume.js';
 import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js';
-import { raftOf } from '../raft-of.js';
+import { ifServing } from '../inspect.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { Condition, HangingDisk } from './conditions.js';
@@ -54,7 +51,7 @@ export class Replica extends Machine {
   /** Nothing starts it until the world is healed. */
   isHeldDown = false;
   /** Empty: it has none. */
-  readonly zone: string;
+  zone: string;
   readonly diskHang: Condition;
   /** In its `--restore-from`. */
   readonly backups: readonly Backup[];
@@ -68,8 +65,8 @@ export class Replica extends Machine {
   clusterState: 'new' | 'existing' = 'new';
   /** Its `--initial-cluster`. Null: all replicas. */
   #listed: readonly InitialMember[] | null = null;
-  readonly #random: SeededRandom;
-  readonly #logger: Logger;
+  readonly #random;
+  readonly #logger;
   /** Its data directory, and the data that were set aside, by the name of their folder. */
   volume: Volume;
   readonly folders = new Map<string, Volume>();
@@ -94,8 +91,7 @@ export class Replica extends Machine {
 
   /** Its member, if that has the data of the cluster and has not ended. */
   get serving(): Member | null {
-    const member = this.process?.member;
-    return !member || member.isStopped || raftOf(member).isAwaitingFirstSnapshot ? null : member;
+    return ifServing(this.process?.member);
   }
 
   /** As `/readyz`. */
@@ -169,7 +165,6 @@ export class Replica extends Machine {
     const { scheduler, addresses, profile } = this.world;
     scheduler.note(`${this.name} ends (${mode})`);
     super.crash();
-    scheduler.dropBacklog(this);
     this.handler = null;
     this.#endMember(mode);
     this.volume.crash(mode);
@@ -204,19 +199,14 @@ export class Replica extends Machine {
     this.seenClusters.clear();
   }
 
-  pause(): void {
-    for (const machine of [this, this.process]) {
-      if (machine?.status === 'up') machine.status = 'paused';
-    }
+  override pause(): void {
+    super.pause();
+    this.process?.pause();
     this.process?.condition.set(true);
   }
 
   resume(): void {
-    for (const machine of [this, this.process]) {
-      if (machine?.status !== 'paused') continue;
-      machine.status = 'up';
-      this.world.scheduler.resume(machine);
-    }
+    for (const machine of [this, this.process]) if (machine) this.world.scheduler.resume(machine);
     this.process?.condition.set(this.process.status !== 'up');
   }
 
@@ -322,7 +312,7 @@ export class Replica extends Machine {
     const isCopy = ({ isDamaged, disk }: MemberProcess) =>
       !isDamaged && disk.lastIndex >= this.#committedAtStart;
     const isSafe = child !== null || remaining.some(isCopy);
-    assertInvariant(isSafe, 'durability', () => `${this.name} gives up the last copy`);
+    assertInvariant(isSafe, 'durability', `${this.name} gives up the last copy`);
   }
 
   async #open(url: string, resources: Resources): Promise<Site<Member>> {
@@ -397,7 +387,7 @@ export class Replica extends Machine {
   }
 
   #policy(): Policy {
-    const { isStatic, voters, keepsFiles = false } = this.world.profile;
+    const { isStatic, voters, keepsFiles } = this.world.profile;
     if (!isStatic) {
       return { kind: 'selfManaged', voters, allowsBootstrap: true, leavesOnStop: keepsFiles };
     }
@@ -406,7 +396,7 @@ export class Replica extends Machine {
     return { kind: 'static', state: this.clusterState, bootstrap: { ...cluster, memberId } };
   }
 
-  #restorer(disk: Disk): Restorer {
+  #restorer(disk: Disk) {
     const clock = this.#clockOf(this);
     return new SimRestorer(this.backups, {
       disk,
@@ -452,14 +442,13 @@ export class Replica extends Machine {
 
   /** After a power failure, its peers notice the end of their connections later. */
   #endMember(mode: CrashMode): void {
-    const { scheduler, network, profile } = this.world;
+    const { network, profile } = this.world;
     const { process } = this;
     if (!process?.connections) return;
     network.attach(process.connections.endpoint, process, null);
     process.connections.reset(mode === 'kill' ? 0 : profile.raft.electionTimeoutMs);
     process.crash();
     process.member = process.connections = null;
-    scheduler.dropBacklog(process);
   }
 
   #clockOf(machine: Machine): SimClock {

@@ -1,16 +1,13 @@
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { assertInvariant } from '../violation.js';
 import { runClient } from './clients.js';
-import type { FAULTS } from './faults.js';
 import { startFaults } from './faults.js';
-import { drawProfile, type Profile } from './profile.js';
-import { heal, recovers } from './run-seed.js';
+import { calm, drawProfile, type Profile } from './profile.js';
+import { recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';
 
-type Fault = keyof typeof FAULTS;
-
 /** They destroy no data, and hide no address. So they never excuse a second cluster. */
-const BOOTSTRAP_FAULTS: readonly Fault[] = [
+const BOOTSTRAP_FAULTS: (keyof Profile['faults'])[] = [
   'crash',
   'crash of a replica that is not ready',
   'power failure of all',
@@ -31,7 +28,7 @@ function drawBootstrap(random: SeededRandom): Profile {
     replicas: isStatic ? drawn.voters : drawn.replicas,
     isTemporary: false,
     addressChange: 0,
-    discovery: { ...drawn.discovery, maxAgeMs: 0, omission: 0, needsProcess: false },
+    discovery: { ...calm.discovery, failure: drawn.discovery.failure },
     faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(300, 4_000)])),
     ambush: faults.length > 0 ? random.pick([0.2, 0.5]) : 0,
     faultsMs: random.logUniform(500, 5_000),
@@ -45,31 +42,27 @@ function drawBootstrap(random: SeededRandom): Profile {
  * @throws InvariantViolation
  */
 export async function runBootstrapSeed(options: WorldOptions): Promise<void> {
-  const drawn = drawBootstrap(new SeededRandom(BigInt(options.seed)));
-  const world = new World({ ...options, profile: { ...drawn, ...options.profile } });
+  const world = new World(options, drawBootstrap);
   const { profile, random, clusters } = world;
-  world.scheduler.note(JSON.stringify(profile));
-  const replicas = world.add(profile.replicas, random.pick([10, 300, 2_000]));
-  for (const replica of replicas) world.addresses.assign(replica);
+  const replicas = world.addListed(random.pick([10, 300, 2_000]));
   const late = replicas.length > 2 && random.chance(0.3) ? random.pick(replicas) : undefined;
   if (late) late.isHeldDown = true;
   startFaults(world);
   void world.spawn(runClient(world));
   await world.pass(profile.faultsMs);
 
-  heal(world);
+  world.heal();
   if (late && profile.isStatic && !profile.hasBackups) {
-    const majority = replicas.filter((replica) => replica !== late);
     late.isHeldDown = true;
-    for (const replica of majority) replica.launch();
-    await world.until('a majority without the late member', () => majority.every(isReady));
+    world.launch();
+    await world.untilReady(replicas.filter((replica) => replica !== late));
     late.isHeldDown = false;
     world.count('end: a majority has started without a member');
   }
-  for (const replica of replicas) replica.launch();
+  world.launch();
   const isRecovered = await recovers(world);
   const { length } = clusters.established;
-  assertInvariant(isRecovered && length === 1, 'one cluster', () => `${length} clusters began`);
+  assertInvariant(isRecovered && length === 1, 'one cluster', `${length} clusters began`);
 
   const intact = replicas.flatMap(({ backups }) => backups).filter(({ isDamaged }) => !isDamaged);
   const newest = Math.max(0, ...intact.map(({ revision }) => revision));
@@ -77,13 +70,9 @@ export async function runBootstrapSeed(options: WorldOptions): Promise<void> {
   assertInvariant(
     restored === newest,
     'newest backup',
-    () => `the cluster began with revision ${restored} of the backups, and not with ${newest}`,
+    `the cluster began with revision ${restored} of the backups, and not with ${newest}`,
   );
   world.count(
     `end: ${profile.isStatic ? 'static' : 'self-managed'}, ${newest ? 'restored' : 'empty'}`,
   );
-}
-
-function isReady(replica: { readonly isReady: boolean }): boolean {
-  return replica.isReady;
 }

@@ -1,23 +1,16 @@
-import { CommandKind } from '../../../src/kv/commands.js';
 import { RaftkvError } from '../../../src/lib/errors.js';
-import type { Discovery } from '../../../src/lifecycle/survey.js';
-import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
-import {
-  RestoreRequest,
-  RestoreRequest_Step as Step,
-} from '../../../src/rpc/generated/raftkv.status.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { backupOfMember, restoreInto } from '../../member/support.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
-import { override } from '../override.js';
+import { override } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';
-import { FAULTS } from './faults.js';
+import { FAULTS, ReplicaStrike } from './faults.js';
 import { Ledger } from './ledger.js';
 import { calm, type Profile } from './profile.js';
 import type { Replica } from './replica.js';
-import { heal } from './run-seed.js';
-import { type Ports, World, type WorldOptions } from './world.js';
+import { mutateDiscovery, type Ports, World, type WorldOptions } from './world.js';
 
 /** Election timeouts in which every member surveys the others, and a diverged one stops. */
 const CALM_TIMEOUTS = 18;
@@ -69,7 +62,7 @@ const MISTAKES = {
   async 'repair at the wrong member'(operator) {
     const { world, random, ledger } = operator;
     const [target] = someMachines(operator) as [Replica];
-    FAULTS.isolation({ world, random, target, holdMs: random.real(1_000, 2_000) });
+    FAULTS.isolation(new ReplicaStrike(world, random, target, random.real(1_000, 2_000)));
     await world.pass(700);
     void request(world, target, async (member) => {
       if ((await member.planRepair()).refusal !== '' || member.isStopped) return;
@@ -82,7 +75,9 @@ const MISTAKES = {
     if (backups.length === 0) return;
     const id = BigInt(1 + random.below(2 ** 32));
     const backup = random.pick(backups);
-    void request(world, someMachines(operator)[0]!, (member) => restore(member, id, backup));
+    void request(world, someMachines(operator)[0]!, (member) =>
+      restoreInto(member, backup, { id, nowMs: 1.9e12 }),
+    );
   },
   /** If no disk is left, the replicas may restore a backup by themselves. */
   'loss of disks'(operator) {
@@ -131,13 +126,11 @@ function drawMistakesProfile(random: SeededRandom): Profile {
 export async function runMistakesSeed(
   options: WorldOptions & { readonly mistakes?: readonly Mistake[] },
 ): Promise<void> {
-  const drawn = drawMistakesProfile(new SeededRandom(BigInt(options.seed)));
-  const world: World = new World({
+  const own: WorldOptions = {
     ...options,
-    profile: { ...drawn, ...options.profile },
     checksConsensus: false,
     mutatePorts: (ports, replica) =>
-      checkingSetAside(world, options.mutatePorts?.(ports, replica) ?? ports),
+      checkingSetAside(world, options.mutatePorts?.(ports, replica) ?? ports, replica),
     mutate(member) {
       options.mutate?.(member);
       member.onRestored(() => ledger.onMistake(true));
@@ -146,7 +139,8 @@ export async function runMistakesSeed(
         leave(reason);
       });
     },
-  });
+  };
+  const world: World = new World(own, drawMistakesProfile);
   const { profile, random, scheduler } = world;
   const ledger = new Ledger(world);
   const checkStop = (member: Member, { code, message }: RaftkvError): void => {
@@ -155,7 +149,7 @@ export async function runMistakesSeed(
     const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
     // Nothing tells a clone in the same environment from its original.
     const isExcused = isAskedFor || made.includes('clone in production');
-    const text = () => `${member.options.name} has served, and stops: ${message}`;
+    const text = `${member.options.name} has served, and stops: ${message}`;
     assertInvariant(!isServing || isExcused, 'serving majority', text);
   };
   world.isExpected = (replica, error) => {
@@ -168,10 +162,8 @@ export async function runMistakesSeed(
   const possible = profile.isStatic ? STATIC_MISTAKES : (Object.keys(MISTAKES) as Mistake[]);
   const drawMistake = () => (random.chance(0.3) ? 'rollback' : random.pick(possible));
   const made = options.mistakes ?? Array.from({ length: random.pick([1, 1, 2]) }, drawMistake);
-  scheduler.note(JSON.stringify({ ...profile, mistakes: made }));
-  const replicas = world.add(profile.replicas, 10);
-  for (const replica of replicas) world.addresses.assign(replica);
-  await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
+  const replicas = world.addListed(10);
+  await world.untilReady();
   void world.spawn(runClients(world, ledger));
 
   const snapshots = new Map(replicas.map((replica) => [replica, []]));
@@ -191,8 +183,8 @@ export async function runMistakesSeed(
   }
   await passWithTroubles(operator);
 
-  heal(world);
-  for (const replica of world.replicas) replica.launch();
+  world.heal();
+  world.launch();
   await passWithTroubles(operator, false);
   await world.pass((CALM_TIMEOUTS / 2) * profile.raft.electionTimeoutMs);
   world.phase = 'ending';
@@ -201,23 +193,22 @@ export async function runMistakesSeed(
 }
 
 /** A replica sets its data aside only when it has just seen that others have a leader. */
-function checkingSetAside(world: World, ports: Ports): Ports {
+function checkingSetAside(world: World, ports: Ports, replica: Replica): Ports {
   let sawLeaderMs = -Infinity;
-  const discovery = (signal: AbortSignal): Discovery => {
-    const { discover, describe } = ports.network.discovery(signal);
-    const observe = (answer: Awaited<ReturnType<typeof describe>>) => {
+  const observe = mutateDiscovery(({ describe }) => ({
+    async describe(...call) {
+      const answer = await describe(...call);
       if (answer.leaderId !== 0n) sawLeaderMs = world.scheduler.nowMs;
       return answer;
-    };
-    return { discover, describe: (...call) => describe(...call).then(observe) };
-  };
+    },
+  }));
   override(ports.folders, 'moveAside', (moveAside) => () => {
     const hasSeenLeader = world.scheduler.nowMs - sawLeaderMs < SEEN_LEADER_MS;
-    const text = () => `${ports.settings.name} sets its data aside, although nobody has a leader`;
+    const text = `${replica.name} sets its data aside, although nobody has a leader`;
     world.guard(() => assertInvariant(hasSeenLeader, 'durability', text));
     return moveAside();
   });
-  return { ...ports, network: { ...ports.network, discovery } };
+  return observe(ports, replica);
 }
 
 async function runClients(world: World, ledger: Ledger): Promise<void> {
@@ -234,7 +225,9 @@ async function passWithTroubles({ world, random }: Operator, isAny = true): Prom
   await world.pass(random.real(50, 400));
   const target = (!isAny && world.leader) || random.pick(world.replicas);
   if (isAny) {
-    FAULTS[random.pick(TROUBLES)]({ world, random, target, holdMs: random.logUniform(20, 600) });
+    FAULTS[random.pick(TROUBLES)](
+      new ReplicaStrike(world, random, target, random.logUniform(20, 600)),
+    );
   } else if (random.chance(0.5)) {
     target.pause();
     await world.pass(2 * world.profile.raft.electionTimeoutMs);
@@ -256,11 +249,7 @@ function stopForAWhile({ world, random }: Operator, replica: Replica): void {
 function takeSnapshots({ world, random, snapshots, backups }: Operator): void {
   for (const [{ volume }, images] of snapshots) images.push(volume.image());
   void request(world, random.pick(world.replicas), async (member) => {
-    const backup = await member.openBackup();
-    const chunks: Buffer[] = [];
-    for (let chunk; (chunk = await backup.nextChunk());) chunks.push(chunk);
-    await backup.close();
-    backups.push(Buffer.concat(chunks));
+    backups.push(await backupOfMember(member));
   });
 }
 
@@ -273,17 +262,4 @@ function clone({ world, random, snapshots }: Operator, original: Replica, enviro
   const [copy] = world.add(1, 500) as [Replica];
   copy.environment = environment;
   copy.loadImage(random.pick([original.volume.image(), ...snapshots.get(original)!.slice(-1)]));
-}
-
-/** As `raftkv snapshot restore` into a running cluster. */
-async function restore(member: Member, id: bigint, data: Buffer): Promise<void> {
-  const steps = [
-    { step: Step.BEGIN, sizeBytes: data.length },
-    { step: Step.UPLOAD, data },
-    { step: Step.FINISH, nowMs: 1.9e12 },
-  ];
-  for (const step of steps) {
-    const command = RestoreRequest.encode({ ...step, id });
-    await promised((done) => member.propose(CommandKind.restore, command, {}, done));
-  }
 }

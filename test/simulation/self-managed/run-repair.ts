@@ -1,16 +1,16 @@
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
+import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { assertInvariant } from '../violation.js';
 import { request, runClient } from './clients.js';
 import type { Cluster } from './clusters.js';
-import { type FAULTS, startFaults } from './faults.js';
-import { drawProfile, type Profile } from './profile.js';
+import { startFaults } from './faults.js';
+import { calm, drawProfile, type Profile } from './profile.js';
 import { replaceByHand } from './replace-by-hand.js';
 import type { Replica } from './replica.js';
-import { heal, recovers } from './run-seed.js';
+import { recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';
 
 /** They destroy no data, and hide no address. So only a repair begins a second cluster. */
-const REPAIR_FAULTS: readonly (keyof typeof FAULTS)[] = [
+const REPAIR_FAULTS: (keyof Profile['faults'])[] = [
   'crash',
   'crash of a replica that is not ready',
   'crash of the leader',
@@ -34,7 +34,7 @@ function drawRepair(random: SeededRandom): Profile {
     voters,
     replicas: isStatic ? voters : voters + spares,
     isTemporary: false,
-    discovery: { ...drawn.discovery, maxAgeMs: 0, omission: 0, needsProcess: false },
+    discovery: { ...calm.discovery, failure: drawn.discovery.failure },
     faults: Object.fromEntries(faults.map((name) => [name, random.logUniform(1_000, 6_000)])),
     ambush: faults.length > 0 ? random.pick([0, 0.3, 0.5]) : 0,
     faultsMs: random.logUniform(3_000, 8_000),
@@ -49,18 +49,12 @@ function drawRepair(random: SeededRandom): Profile {
  * @throws InvariantViolation
  */
 export async function runRepairSeed(options: WorldOptions): Promise<void> {
-  const drawn = drawRepair(new SeededRandom(BigInt(options.seed)));
-  const world = new World({
-    ...options,
-    profile: { ...drawn, ...options.profile },
-  });
+  const world = new World(options, drawRepair);
   const { profile, random, clusters } = world;
-  world.scheduler.note(JSON.stringify(profile));
-  const replicas = world.add(profile.replicas, 10);
-  for (const replica of replicas) world.addresses.assign(replica);
+  const replicas = world.addListed(10);
   // All replicas must agree at the same moment. While lookups fail, that has no time limit.
   world.addresses.faults = { ...profile.discovery, failure: 0 };
-  await world.until('the bootstrap', () => replicas.every(({ isReady }) => isReady));
+  await world.untilReady();
   world.addresses.faults = profile.discovery;
   const latest = (): Cluster => clusters.established[0]!.latestDescendant;
   // As in etcd, empty static members that are cut off would otherwise bootstrap a second cluster.
@@ -73,8 +67,8 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   await causeDisaster(world, latest);
   await world.pass(profile.faultsMs / 2);
 
-  heal(world);
-  for (const replica of replicas) replica.launch();
+  world.heal();
+  world.launch();
   const isJoined = ({ isReady, process }: Replica) => isReady && process?.cluster === latest();
   const hasCopy = () => latest().remaining.some((one) => one.disk.lastIndex && !one.isDamaged);
   const isComplete = () =>
@@ -85,7 +79,7 @@ export async function runRepairSeed(options: WorldOptions): Promise<void> {
   world.phase = 'ending';
   if (!hasCopy()) return world.count('end: no intact copy');
   const isRecovered = await recovers(world);
-  assertInvariant(isRecovered, 'one cluster', () => `${clusters.withData.length} clusters remain`);
+  assertInvariant(isRecovered, 'one cluster', `${clusters.withData.length} clusters remain`);
   for (let child = latest(); child.parent; child = child.parent) child.checkRaise();
   const kind = profile.isStatic ? 'static' : 'self-managed';
   world.count(`end: ${kind}, ${latest().parent ? 'repaired' : 'needed no repair'}`);
@@ -106,14 +100,8 @@ async function causeDisaster(world: World, latest: () => Cluster): Promise<void>
   const lost = voters.slice(0, Math.floor(voters.length / 2) + 1);
   const isCutOff = random.chance(0.3);
   scheduler.note(`disaster: ${lost.map(({ name }) => name).join()}`);
+  if (isCutOff) return links.split(lost.map(({ index }) => index));
   for (const replica of lost) {
-    if (isCutOff) {
-      for (const other of replicas.filter((one) => !lost.includes(one))) {
-        links.cut(replica.index, other.index);
-        links.cut(other.index, replica.index);
-      }
-      continue;
-    }
     replica.crash('power');
     const fate = random.pick(['lost', 'damaged', 'away']);
     world.count(`disaster: a voter is ${fate}`);

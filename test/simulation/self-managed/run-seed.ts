@@ -1,5 +1,4 @@
 import { Member } from '../../../src/member/member.js';
-import { perfectNetwork } from '../../../src/testing/simulation/links.js';
 import { assertInvariant } from '../violation.js';
 import { runClient, writeAndRead } from './clients.js';
 import type { Cluster } from './clusters.js';
@@ -11,6 +10,8 @@ import { World, type WorldOptions } from './world.js';
 
 /** The timeouts of a few calls that were lost, and the time to replace a voter. */
 const RECOVERY_MS = 60_000;
+/** Election timeouts for which a lost voter keeps its vote, if its successor is in a crowded zone. */
+const ZONE_WAIT_TIMEOUTS = 600;
 /** For this time a cluster without a majority is watched. */
 const LOST_MAJORITY_MS = 4_000;
 /** Election timeouts. Longer than the autopilot waits before it takes a vote away. */
@@ -25,23 +26,22 @@ const QUIET_TIMEOUTS = 7;
 export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
   const world = new World(options);
   const { profile, random, clusters } = world;
-  world.scheduler.note(JSON.stringify(profile));
   world.add(profile.replicas, random.pick([10, 300, 2_000]));
   startFaults(world);
   void world.spawn(runClient(world));
   const deploys = world.spawn(runDeploys(world));
   await world.pass(profile.faultsMs);
 
-  heal(world);
+  world.heal();
   await world.finish('the end of the deploy', deploys, RECOVERY_MS);
   world.add(Math.max(0, world.enoughReplicas - world.replicas.length));
-  for (const replica of world.replicas) replica.launch();
+  world.launch();
   if (profile.afflictions.length > 0) {
     // Otherwise the outage meets a cluster that is still recovering.
     if (random.chance(0.5)) await recovers(world);
     await runOutage(world);
-    heal(world);
-    for (const replica of world.replicas) replica.launch();
+    world.heal();
+    world.launch();
   }
   if (await recovers(world)) {
     world.count('end: all voters');
@@ -52,25 +52,10 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
     assertInvariant(
       hasFaults || clusters.established.length > 1,
       'live majority',
-      () => 'a deploy without any fault has cost the majority',
+      'a deploy without any fault has cost the majority',
     );
     world.count('end: majority lost');
     await world.pass(LOST_MAJORITY_MS);
-  }
-}
-
-export function heal(world: World): void {
-  const { links, addresses } = world;
-  world.scheduler.note('healed');
-  world.phase = 'healed';
-  links.repairAll();
-  links.faults = { ...perfectNetwork };
-  addresses.faults = { ...addresses.faults, omission: 0, failure: 0 };
-  for (const replica of world.replicas) {
-    replica.hiddenUrls.clear();
-    replica.diskHang.set(false);
-    replica.isHeldDown = false;
-    replica.resume();
   }
 }
 
@@ -80,7 +65,7 @@ export function heal(world: World): void {
  */
 export async function recovers(world: World): Promise<boolean> {
   const { scheduler, clusters, profile } = world;
-  const deadlineMs = scheduler.nowMs + RECOVERY_MS;
+  const deadlineMs = scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
   const quietMs = QUIET_TIMEOUTS * profile.raft.electionTimeoutMs;
   const served = new Set<Replica>();
   let [changes, changedMs] = [0, scheduler.nowMs];
@@ -105,8 +90,7 @@ export async function recovers(world: World): Promise<boolean> {
     assertInvariant(
       scheduler.nowMs < deadlineMs,
       'all voters',
-      () =>
-        `${flaw ?? 'the voters are right'}; ` +
+      `${flaw ?? 'the voters are right'}; ` +
         `not ready: ${unready.join() || 'none'}; ${served.size} have served; quiet: ${isQuiet}`,
     );
   }

@@ -11,7 +11,7 @@ import { World } from './world.js';
 async function startWorld(profile: Partial<Profile> = {}): Promise<World> {
   const world = new World({ seed: 1, profile: { ...calm, ...profile } });
   world.add(world.profile.replicas);
-  await world.until('readiness', () => world.replicas.every(({ isReady }) => isReady));
+  await world.untilReady();
   return world;
 }
 
@@ -59,7 +59,7 @@ async function startAfterAnEarlierCluster() {
   const [last, ...leaving] = world.replicas as [Replica, ...Replica[]];
   for (const replica of [...leaving, last]) await world.finish('a stop', replica.terminate());
   const current = world.add(3);
-  await world.until('a new cluster', () => current.every(({ isReady }) => isReady));
+  await world.untilReady(current);
   return { world, last, current, clusterId: current[0]?.serving?.clusterId };
 }
 
@@ -80,6 +80,6 @@ test('replicas that have crashed do not give way to the files of an earlier clus
     replica.launch();
     await world.pass(1_000);
   }
-  await world.until('readiness', () => current.every(({ isReady }) => isReady));
+  await world.untilReady(current);
   for (const { serving } of current) assert.equal(serving?.clusterId, clusterId);
 });

@@ -1,6 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { runSelfManagedSeed } from './run-seed.js';
+import { recovers, runSelfManagedSeed } from './run-seed.js';
+import { calm } from './profile.js';
+import { World } from './world.js';
 
 const SEEDS = 30;
 
@@ -28,4 +30,12 @@ test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async
     EXPECTED.filter((what) => (counts.get(what) ?? 0) < 5),
     [],
   );
+});
+
+test('a recovery may take as long as a vote waits for its zone', async () => {
+  const world = new World({ seed: 1, profile: calm });
+  for (const [place, replica] of world.add(4).entries()) replica.zone = 'cabb'.charAt(place);
+  assert.ok(await recovers(world));
+  world.delete(world.replicas[0]!);
+  assert.ok(await recovers(world));
 });

@@ -1,9 +1,10 @@
-import { asError } from '../../../src/lib/errors.js';
+import { perfectNetwork } from '../../../src/testing/simulation/links.js';
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
 import type { Discovery } from '../../../src/lifecycle/survey.js';
 import type { Member } from '../../../src/member/member.js';
 import { Network, type NetworkOptions } from '../../../src/testing/simulation/network.js';
-import { raftOf } from '../raft-of.js';
+import { findLeader, raftOf } from '../inspect.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
 import { Clusters } from './clusters.js';
@@ -19,8 +20,6 @@ export interface WorldOptions extends RunOptions {
   readonly profile?: Partial<Profile>;
   /** False if disks forget what they have stored, so that Raft's invariants cannot hold. */
   readonly checksConsensus?: boolean;
-  /** Builds a bug into each member before it starts. */
-  readonly mutate?: (member: Member) => void;
   /** Builds a bug into each process. */
   readonly mutatePorts?: (ports: Ports, replica: Replica) => Ports;
 }
@@ -64,10 +63,14 @@ export class World extends Timeline {
   readonly #freeIndexes = Array.from({ length: MAX_REPLICAS }, (_, index) => index);
   #created = 0;
 
-  constructor(override readonly options: WorldOptions) {
+  constructor(
+    override readonly options: WorldOptions,
+    draw = (random: SeededRandom) => drawProfile(random.fork('profile')),
+  ) {
     super(options);
     const { scheduler, random } = this;
-    this.profile = { ...drawProfile(random.fork('profile')), ...options.profile };
+    this.profile = { ...draw(new SeededRandom(random.seed)), ...options.profile };
+    scheduler.note(JSON.stringify(this.profile));
     const { network, voters } = this.profile;
     this.checksConsensus = options.checksConsensus ?? true;
     this.votersOption = voters;
@@ -113,10 +116,23 @@ export class World extends Timeline {
     return Math.max(...this.askedVoters);
   }
 
-  /** The replica whose member leads, as the members believe. */
+  get machines(): Replica[] {
+    return this.replicas;
+  }
+
   get leader(): Replica | undefined {
-    const leaders = this.replicas.filter(({ serving }) => serving?.isLeader);
-    return leaders.sort((a, b) => (b.serving?.term ?? 0) - (a.serving?.term ?? 0))[0];
+    return findLeader(this.replicas);
+  }
+
+  /** Creates the first replicas. They have their addresses at once, as static members need. */
+  addListed(withinMs: number): Replica[] {
+    const replicas = this.add(this.profile.replicas, withinMs);
+    for (const replica of replicas) this.addresses.assign(replica);
+    return replicas;
+  }
+
+  untilReady(replicas = this.replicas): Promise<void> {
+    return this.until('ready replicas', () => replicas.every(({ isReady }) => isReady));
   }
 
   /** Creates replicas with new names and empty disks, as far as there is room, and starts them. */
@@ -140,12 +156,23 @@ export class World extends Timeline {
     this.#freeIndexes.push(replica.index);
   }
 
-  /** Runs a check inside the code of a member, which could catch its exception. */
-  guard(check: () => void): void {
-    try {
-      check();
-    } catch (violation) {
-      this.scheduler.fail(asError(violation));
+  /** Ends all faults. Replicas that are down stay so until `launch`. */
+  heal(): void {
+    const { links, addresses } = this;
+    this.scheduler.note('healed');
+    this.phase = 'healed';
+    links.repairAll();
+    links.faults = perfectNetwork;
+    addresses.faults = { ...addresses.faults, omission: 0, failure: 0 };
+    for (const replica of this.replicas) {
+      replica.hiddenUrls.clear();
+      replica.diskHang.set(false);
+      replica.isHeldDown = false;
+      replica.resume();
     }
+  }
+
+  launch(): void {
+    for (const replica of this.replicas) replica.launch();
   }
 }

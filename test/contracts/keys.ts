@@ -1,13 +1,11 @@
 import assert from 'node:assert/strict';
-import { bytes, json, type Transaction } from '../../../src/coordination/index.js';
-import { LeaseService } from '../../../src/rpc/generated/etcdserverpb.js';
-import type { Behaves } from '../coordinator.contract.js';
-import { keysUnder } from './support.js';
+import { json, type Transaction } from '../../src/coordination/index.js';
+import { LeaseService } from '../../src/rpc/generated/etcdserverpb.js';
+import { type Cases, keysUnder } from './support.js';
 
 /** The key space: reading, writing, transactions, namespaces. */
-export function keyContract(behaves: Behaves): void {
-  behaves('puts, reads and deletes a key', async ({ join, name }) => {
-    const coordinator = await join();
+export const KEYS: Cases = {
+  async 'puts, reads and deletes a key'({ coordinator, name }) {
     assert.equal(await coordinator.get(name), undefined);
     const first = await coordinator.put(name, 'one');
     const second = await coordinator.put(name, 'zwei €');
@@ -22,23 +20,9 @@ export function keyContract(behaves: Behaves): void {
     assert.equal((await coordinator.get(name, { serializable: true }))?.key, name);
     assert.equal((await coordinator.delete(name)).deleted, 1);
     assert.equal((await coordinator.delete({ prefix: name })).deleted, 0);
-  });
+  },
 
-  behaves('converts values with the codec of the namespace', async ({ join, name }) => {
-    const strings = await join();
-    const objects = strings.namespace('', { codec: json() });
-    const binary = strings.namespace('', { codec: bytes });
-    await objects.put(name, { list: [1, null, 'ü'] });
-    assert.deepEqual((await objects.get(name))?.value, { list: [1, null, 'ü'] });
-    assert.equal((await strings.get(name))?.value, '{"list":[1,null,"ü"]}');
-    await binary.put(name, Uint8Array.of(0, 255));
-    assert.deepEqual((await binary.get(name))?.value, Buffer.of(0, 255));
-    await assert.rejects(objects.get(name), { code: 'COORDINATION_BAD_VALUE' });
-    await assert.rejects(objects.put(name, undefined), { code: 'COORDINATION_BAD_VALUE' });
-  });
-
-  behaves('errors are told apart by their code and reason', async ({ join, raw, name }) => {
-    const coordinator = await join();
+  async 'errors are told apart by their code and reason'({ coordinator, raw, name }) {
     const lease = await coordinator.lease(60_000);
     await raw.leaseRevoke(lease.leaseId);
     const lost = { code: 'COORDINATION_LEASE_LOST', maybeApplied: false };
@@ -49,10 +33,9 @@ export function keyContract(behaves: Behaves): void {
     await assert.rejects(coordinator.get(name, { revision: 2 ** 52 }), rejected('FUTURE_REVISION'));
     const twice = coordinator.txn({ then: [{ put: name, value: '' }, { delete: name }] });
     await assert.rejects(twice, rejected('DUPLICATE_KEY'));
-  });
+  },
 
-  behaves('a conditional put is applied only if its condition is true', async ({ join, name }) => {
-    const coordinator = await join();
+  async 'a conditional put is applied only if its condition is true'({ coordinator, name }) {
     const { revision } = await coordinator.put(name, 'first', { ifAbsent: true });
     await assert.rejects(coordinator.put(name, 'again', { ifAbsent: true }), {
       code: 'COORDINATION_CONFLICT',
@@ -63,17 +46,15 @@ export function keyContract(behaves: Behaves): void {
       code: 'COORDINATION_CONFLICT',
     });
     assert.equal((await coordinator.get(name))?.value, 'second');
-  });
+  },
 
-  behaves('a key with a TTL expires', async ({ join, name, until }) => {
-    const coordinator = await join();
+  async 'a key with a TTL expires'({ coordinator, name, until }) {
     const { revision } = await coordinator.put(name, 'soon gone', { ttlMs: 1_000 });
     assert.match((await coordinator.get(name, { revision }))?.lease ?? '', /^[0-9a-f]{16}$/);
     await until('the key is gone', async () => (await coordinator.get(name)) === undefined);
-  });
+  },
 
-  behaves('a put that conflicts leaves no lease behind', async ({ join, raw, name, until }) => {
-    const coordinator = await join();
+  async 'a put that conflicts leaves no lease behind'({ coordinator, raw, name, until }) {
     await coordinator.put(name, 'there');
     const leases = async () =>
       (await raw.call(LeaseService.LeaseLeases, {})).leases.map(({ ID }) => ID);
@@ -81,48 +62,30 @@ export function keyContract(behaves: Behaves): void {
     const put = coordinator.put(name, 'not', { ttlMs: 600_000, ifAbsent: true });
     await assert.rejects(put, { code: 'COORDINATION_CONFLICT' });
     await until('no lease is left', async () => (await leases()).every((id) => before.has(id)));
-  });
+  },
 
-  behaves('a list reads all pages at the same revision', async ({ join, name }) => {
-    const coordinator = (await join()).namespace(`${name}/`);
+  async 'a list reads all pages at the same revision'({ own }) {
     const keys = Array.from({ length: 25 }, (_, number) => `k${String(number).padStart(2, '0')}`);
-    for (const key of keys) await coordinator.put(key, `of ${key}`);
+    for (const key of keys) await own.put(key, `of ${key}`);
     const listed: string[] = [];
-    for await (const { key } of coordinator.scan('k', { pageSize: 10 })) {
+    for await (const { key } of own.scan('k', { pageSize: 10 })) {
       // The list does not contain these changes, because they follow the first page.
-      if (listed.length === 5) await coordinator.delete({ prefix: 'k1' });
-      if (listed.length === 6) await coordinator.put('k99', 'new');
+      if (listed.length === 5) await own.delete({ prefix: 'k1' });
+      if (listed.length === 6) await own.put('k99', 'new');
       listed.push(key);
     }
     assert.deepEqual(listed, keys);
     const left = [...keys.filter((key) => !key.startsWith('k1')), 'k99'];
-    const now = await coordinator.list('', { pageSize: 4, order: 'descending' });
+    const now = await own.list('', { pageSize: 4, order: 'descending' });
     assert.deepEqual(
       now.map(({ key }) => key),
       left.toReversed(),
     );
-    assert.deepEqual(await coordinator.keys('k', { pageSize: 3, limit: 7 }), left.slice(0, 7));
-    assert.deepEqual(await coordinator.list('none'), []);
-  });
+    assert.deepEqual(await own.keys('k', { pageSize: 3, limit: 7 }), left.slice(0, 7));
+    assert.deepEqual(await own.list('none'), []);
+  },
 
-  behaves('concurrent updates are all applied', async ({ join, name }) => {
-    const parties = await Promise.all(Array.from({ length: 4 }, () => join()));
-    const numbers = parties.map((party) => party.namespace('', { codec: json<number>() }));
-    const add = (old: number | undefined): number => (old ?? 0) + 1;
-    await Promise.all(
-      numbers.map(async (party) => {
-        for (let step = 0; step < 4; step++) {
-          await party.update(name, add, { timeoutMs: 30_000 });
-        }
-      }),
-    );
-    const entry = await numbers[0]?.get(name);
-    assert.equal(entry?.value, 16);
-    assert.equal(entry.version, 16);
-  });
-
-  behaves('an update returns the new entry and keeps the lease', async ({ join, name }) => {
-    const coordinator = await join();
+  async 'an update returns the new entry and keeps the lease'({ coordinator, name }) {
     await coordinator.put(name, 'a', { ttlMs: 60_000 });
     const entry = await coordinator.update(name, async (old) => `${old}b`);
     assert.equal(entry.value, 'ab');
@@ -132,11 +95,10 @@ export function keyContract(behaves: Behaves): void {
       coordinator.update(name, () => Promise.reject(new Error('of the change'))),
       /of the change/,
     );
-  });
+  },
 
-  behaves('a transaction executes one of its branches', async ({ join, name }) => {
-    const coordinator = (await join()).namespace(`${name}/`);
-    await coordinator.put('a', '1');
+  async 'a transaction executes one of its branches'({ own }) {
+    await own.put('a', '1');
     // Although it has `then`, it can be the result of a promise.
     const txn = await Promise.resolve<Transaction<string>>({
       if: [
@@ -147,7 +109,7 @@ export function keyContract(behaves: Behaves): void {
       then: [{ put: 'b', value: '2' }, { get: { prefix: '' } }],
       else: [{ delete: 'a' }, { get: 'b' }],
     });
-    const first = await coordinator.txn(txn);
+    const first = await own.txn(txn);
     assert.equal(first.succeeded, true);
     assert.deepEqual(
       first.results[1]?.entries.map(({ key, value, revision }) => [
@@ -160,7 +122,7 @@ export function keyContract(behaves: Behaves): void {
         ['b', '2', true],
       ],
     );
-    const second = await coordinator.txn(txn);
+    const second = await own.txn(txn);
     assert.equal(second.succeeded, false);
     assert.deepEqual(
       second.results.map(({ deleted, entries }) => [deleted, entries.length]),
@@ -169,17 +131,17 @@ export function keyContract(behaves: Behaves): void {
         [0, 1],
       ],
     );
-    const compared = await coordinator.txn({
+    const compared = await own.txn({
       if: [
         { key: 'b', revision: first.revision },
         { key: 'b', createRevision: 1, is: '>' },
       ],
     });
     assert.equal(compared.succeeded, true);
-  });
+  },
 
-  behaves('a namespace isolates its keys, also when nested', async ({ join, raw, name }) => {
-    const coordinator = await join({ namespace: `${name}/` });
+  async 'a namespace isolates its keys, also when nested'({ join, raw, name }) {
+    const coordinator = join({ namespace: `${name}/` });
     const inner = coordinator.namespace('in/', { codec: json<number[]>() });
     await inner.put('key', [1]);
     assert.deepEqual(await keysUnder(raw, `${name}/`), ['in/key']);
@@ -192,10 +154,9 @@ export function keyContract(behaves: Behaves): void {
     assert.equal((await inner.delete({ prefix: '' })).deleted, 1);
     await inner.close();
     assert.equal(await inner.get('key'), undefined);
-  });
+  },
 
-  behaves('returns the status of the cluster', async ({ join, name, until }) => {
-    const coordinator = await join();
+  async 'returns the status of the cluster'({ coordinator, name, until }) {
     const { revision } = await coordinator.put(name, '');
     const status = await coordinator.status();
     assert.match(status.clusterId, /^[0-9a-f]{16}$/);
@@ -205,10 +166,9 @@ export function keyContract(behaves: Behaves): void {
       'every member has heard of it',
       async () => (await coordinator.status()).revision >= revision,
     );
-  });
+  },
 
-  behaves('an aborted call rejects with the reason of its signal', async ({ join, name }) => {
-    const coordinator = await join();
+  async 'an aborted call rejects with the reason of its signal'({ coordinator, name }) {
     const reason = new Error('given up');
     const signal = AbortSignal.abort(reason);
     await assert.rejects(coordinator.get(name, { signal }), reason);
@@ -216,5 +176,5 @@ export function keyContract(behaves: Behaves): void {
     await assert.rejects(coordinator.lock(name, { signal }), reason);
     await assert.rejects(coordinator.list(name, { signal }), reason);
     assert.equal(await coordinator.get(name), undefined);
-  });
-}
+  },
+};

@@ -1,40 +1,37 @@
 import assert from 'node:assert/strict';
-import { opPut } from '../../../src/client/messages.js';
-import type { CoordinationError } from '../../../src/coordination/index.js';
-import type { Behaves } from '../coordinator.contract.js';
-import { Collected, keysUnder } from './support.js';
+import { opPut } from '../../src/client/messages.js';
+import type { CoordinationError } from '../../src/coordination/index.js';
+import { type Cases, Collected, keysUnder } from './support.js';
 
 const LOCK_TIMEOUT = { code: 'COORDINATION_LOCK_TIMEOUT' };
 const AT_ONCE = { waitMs: 0 };
 
 /** Names are flat, and each has a holder that others can ask for. */
-export function nameContract(behaves: Behaves): void {
-  behaves('keys and names below a lock do not block it', async ({ join, raw, name, until }) => {
-    const [one, other] = [await join(), await join()];
+export const NAMES: Cases = {
+  async 'keys and names below a lock do not block it'({ coordinator, other, raw, name, until }) {
     // More than one page.
     await raw.txn({ success: Array.from({ length: 120 }, (_, at) => opPut(`${name}/${at}a`, '')) });
-    await one.put(`${name}/1/name`, 'anna');
-    await one.register(`${name}/2`, 'has a lease');
-    await one.once(`${name}/2026`, () => 0);
-    await one.lock(`${name}/3`);
-    await one.once(`${name}/4`, () => one.withLock(name, () => 0, AT_ONCE));
-    const lock = await one.lock(name, AT_ONCE);
+    await coordinator.put(`${name}/1/name`, 'anna');
+    await coordinator.register(`${name}/2`, 'has a lease');
+    await coordinator.once(`${name}/2026`, () => 0);
+    await coordinator.lock(`${name}/3`);
+    await coordinator.once(`${name}/4`, () => coordinator.withLock(name, () => 0, AT_ONCE));
+    const lock = await coordinator.lock(name, AT_ONCE);
 
     await assert.rejects(other.lock(name, AT_ONCE), LOCK_TIMEOUT);
     const waiting = other.lock(name);
     await until('it waits', async () => (await keysUnder(raw, `${name}@`)).length === 2);
-    await one.put(`${name}/5`, 'between two clients');
-    const last = one.lock(name);
+    await coordinator.put(`${name}/5`, 'between two clients');
+    const last = coordinator.lock(name);
     await until('both wait', async () => (await keysUnder(raw, `${name}@`)).length === 3);
     await lock.release();
     const second = await waiting;
-    assert.equal((await one.holder(name))?.token, second.token);
+    assert.equal((await coordinator.holder(name))?.token, second.token);
     await second.release();
     await last;
-  });
+  },
 
-  behaves('other keys take no permit, and block no reader or writer', async ({ join, name }) => {
-    const coordinator = await join();
+  async 'other keys take no permit, and block no reader or writer'({ coordinator, name }) {
     for (const key of ['1', 'read/1', 'write/1']) await coordinator.register(`${name}/${key}`, '');
     const semaphore = coordinator.semaphore(name, 2);
     const [first] = [await semaphore.acquire(AT_ONCE), await semaphore.acquire(AT_ONCE)];
@@ -47,10 +44,9 @@ export function nameContract(behaves: Behaves): void {
     await reader.release();
     await file.write(AT_ONCE);
     await assert.rejects(file.read(AT_ONCE), LOCK_TIMEOUT);
-  });
+  },
 
-  behaves('the keys of other clients still block a lock', async ({ join, raw, name }) => {
-    const coordinator = await join();
+  async 'the keys of other clients still block a lock'({ coordinator, raw, name }) {
     const { ID: lease } = await raw.leaseGrant(60);
     const keysOfOthers = {
       [`etcdctl/${lease.toString(16)}`]: () => coordinator.lock(`${name}/etcdctl`, AT_ONCE),
@@ -63,24 +59,9 @@ export function nameContract(behaves: Behaves): void {
       await assert.rejects(acquire(), { ...LOCK_TIMEOUT, holder, message: /client with lease/ });
     }
     await raw.leaseRevoke(lease);
-  });
+  },
 
-  behaves('a moved leader blocks a lock, and data like it do not', async ({ join, raw, name }) => {
-    const coordinator = await join();
-    const registration = await coordinator.register(`${name}/694d7a3c1b2f0001`, 'first');
-    await registration.update('second');
-    await coordinator.withLock(name, () => 0, AT_ONCE);
-
-    const { ID: first } = await raw.leaseGrant(60, 0x2an);
-    const { ID: second } = await raw.leaseGrant(60);
-    for (const lease of [first, second]) await raw.put(`${name}/2a`, 'leader', { lease });
-    await raw.leaseRevoke(first);
-    await assert.rejects(coordinator.lock(name, AT_ONCE), LOCK_TIMEOUT);
-    await raw.leaseRevoke(second);
-  });
-
-  behaves('a read-write lock is not the locks read and write below it', async ({ join, name }) => {
-    const coordinator = await join();
+  async 'a read-write lock is not the locks read and write below it'({ coordinator, name }) {
     const file = coordinator.readWriteLock(name);
     const lockBoth = () =>
       Promise.all(['read', 'write'].map((last) => coordinator.lock(`${name}/${last}`, AT_ONCE)));
@@ -92,10 +73,9 @@ export function nameContract(behaves: Behaves): void {
       await assert.rejects(coordinator.lock(`${name}/${mode}`, AT_ONCE), LOCK_TIMEOUT);
       for (const lock of [held, ...later]) await lock.release();
     }
-  });
+  },
 
-  behaves('other keys neither lead nor are items of a queue', async ({ join, raw, name }) => {
-    const coordinator = await join();
+  async 'other keys neither lead nor are items of a queue'({ coordinator, raw, name }) {
     await raw.txn({ success: Array.from({ length: 20 }, (_, at) => opPut(`${name}/${at}`, 'x')) });
     const seen = new Collected(coordinator.leader(name));
     assert.equal(await seen.at(0), undefined);
@@ -108,10 +88,10 @@ export function nameContract(behaves: Behaves): void {
     };
     await coordinator.lead(name, lead, { value: 'me' });
     assert.equal((await keysUnder(raw, `${name}/`)).length, 20);
-  });
+  },
 
-  behaves('holder() and timeouts name the holder', async ({ join, raw, name }) => {
-    const [one, other] = [await join({ namespace: name }), await join({ namespace: name })];
+  async 'holder() and timeouts name the holder'({ join, raw, name }) {
+    const [one, other] = [join({ namespace: name }), join({ namespace: name })];
     const isHeld = async (held: string, { token }: { readonly token: number }) => {
       const holder = await other.holder(held);
       assert.ok(holder?.host && holder.pid && holder.since instanceof Date, held);
@@ -145,5 +125,5 @@ export function nameContract(behaves: Behaves): void {
     await one.lead('/e', lead, { value: 'me' });
     for (const free of ['/l', '/o', '/e']) assert.equal(await other.holder(free), undefined);
     assert.deepEqual(await keysUnder(raw, `${name}/`), ['o']);
-  });
-}
+  },
+};

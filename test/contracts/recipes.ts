@@ -1,0 +1,133 @@
+import assert from 'node:assert/strict';
+import { type LeaderTerm, type Lock } from '../../src/coordination/index.js';
+import { type Cases, Collected, keysUnder } from './support.js';
+
+/** Registrations, semaphores, elections, barriers, assignments, counters and queues. */
+export const RECIPES: Cases = {
+  async 'a lost registration is repeated'({ coordinator, raw, name, until }) {
+    await using registration = await coordinator.register(name, 'v1', { ttlMs: 3_000 });
+    const first = await coordinator.get(name);
+    assert.equal(first?.value, 'v1');
+    await registration.update('v2');
+    assert.equal((await coordinator.get(name))?.value, 'v2');
+    await raw.leaseRevoke(BigInt.asIntN(64, BigInt(`0x${first.lease ?? '0'}`)));
+    await until('it is there again', async () => (await coordinator.get(name))?.value === 'v2');
+    await raw.del(name);
+    await until('it is there once more', async () => (await coordinator.get(name))?.value === 'v2');
+    assert.equal(registration.signal.aborted, false);
+    await registration.close();
+    assert.equal(await coordinator.get(name), undefined);
+    assert.equal(registration.signal.aborted, true);
+  },
+
+  async 'the latest registration of a key wins, and the signal of the older one fires'({
+    coordinator,
+    join,
+    name,
+    until,
+  }) {
+    const old = await join().register(name, 'old', { ttlMs: 5_000 });
+    const young = await coordinator.register(name, 'young', { ttlMs: 5_000 });
+    await until('the older one is over', () => old.signal.aborted);
+    assert.equal((old.signal.reason as { code: string }).code, 'COORDINATION_CONFLICT');
+    await assert.rejects(old.update('again'), { code: 'COORDINATION_CONFLICT' });
+    await old.close();
+    assert.equal((await coordinator.get(name))?.value, 'young');
+    await young.close();
+  },
+
+  async 'a semaphore has as many owners as permits'({ join, raw, name, until }) {
+    const semaphore = () => join().semaphore(name, 3);
+    const owners: Lock[] = [];
+    const acquiring = Array.from({ length: 6 }, async () => {
+      owners.push(await semaphore().acquire());
+    });
+    await until('all have come', async () => (await keysUnder(raw, `${name}/`)).length === 6);
+    for (let released = 0; released < 3; released++) {
+      await until('all permits are taken', () => owners.length >= 3 + released);
+      const oneMore = semaphore().acquire({ waitMs: 50 });
+      await assert.rejects(oneMore, { code: 'COORDINATION_LOCK_TIMEOUT' });
+      assert.equal(owners.length, 3 + released);
+      await owners[released]?.release();
+    }
+    await Promise.all(acquiring);
+    for (const owner of owners.slice(3)) owner.throwIfLost();
+  },
+
+  async 'the next candidate leads when the work of the leader ends'({ coordinator, other, name }) {
+    const seen = new Collected(other.leader(name));
+    assert.equal(await seen.at(0), undefined);
+    let next: Promise<void> | undefined;
+    let late = (): Promise<unknown> => assert.fail('it has not led');
+    const lead = async (term: LeaderTerm) => {
+      const { token } = term;
+      assert.deepEqual(await seen.at(1), { value: 'one', token });
+      next = other.lead(name, (later) => assert.ok(term.signal.aborted && later.token > token));
+      await term.proclaim('one more');
+      assert.deepEqual(await seen.at(2), { value: term.value, token });
+      late = () => term.proclaim('too late');
+    };
+    await coordinator.lead(name, lead, { value: 'one' });
+    await next;
+    await assert.rejects(late(), { code: 'COORDINATION_LEASE_LOST' });
+  },
+
+  async 'a barrier blocks all waiting clients until it is lifted'({ join, name }) {
+    const [one, two] = [join().barrier(name), join().barrier(name)];
+    await two.wait();
+    await one.hold();
+    await two.hold();
+    await assert.rejects(two.wait({ waitMs: 0 }), {
+      code: 'COORDINATION_TIMEOUT',
+      retryable: true,
+    });
+    await assert.rejects(two.wait({ waitMs: 50 }), { code: 'COORDINATION_TIMEOUT' });
+    const waiting = [two.wait(), one.wait({ waitMs: 60_000 })];
+    await one.lift();
+    await Promise.all(waiting);
+    await two.lift();
+  },
+
+  async 'assign spreads items over those who take part'({ join, name, until }) {
+    const items = Array.from({ length: 150 }, (_, index) => `tenant/${index}`);
+    const takePart = () => {
+      const owned = new Set<string>();
+      const assignment = join().assign(name, items, ({ item, signal }) => {
+        owned.add(item);
+        signal.addEventListener('abort', () => owned.delete(item));
+      });
+      return { owned, assignment };
+    };
+    const [one, other] = [takePart(), takePart()];
+    await until('each has half', () => one.owned.size === 75 && other.owned.size === 75);
+    assert.equal(new Set([...one.owned, ...other.owned]).size, 150);
+    await one.assignment.close();
+    await until('the other has all', () => other.owned.size === 150);
+  },
+
+  async 'a counter returns each sum once'({ join, name }) {
+    const [one, other] = [join({ defaultTimeoutMs: 30_000 }), join()];
+    assert.equal(await one.counter(name).get(), 0);
+    const adding = [one, one, one, other, other].map((party) => party.counter(name).add());
+    assert.deepEqual((await Promise.all(adding)).sort(), [1, 2, 3, 4, 5]);
+    assert.equal(await other.counter(name).add(-7), -2);
+    assert.equal((await one.get(name))?.value, '-2');
+    await one.put(name, '1.5');
+    await assert.rejects(one.counter(name).add(), { code: 'COORDINATION_BAD_VALUE' });
+  },
+
+  async 'a queue returns its items in order, each to one client'({ coordinator, other, name }) {
+    const queues = [coordinator, other, other].map((party) => party.queue(name));
+    const [queue] = queues;
+    const items = Array.from({ length: 12 }, (_, item) => String(item));
+    for (const item of items) await queue!.add(item);
+    for (const item of items) assert.equal(await queue!.take(), item);
+    await assert.rejects(queue!.take({ waitMs: 0 }), {
+      code: 'COORDINATION_TIMEOUT',
+      retryable: true,
+    });
+    const taken = Promise.all(items.map((_, at) => queues[at % 3]!.take()));
+    await Promise.all(items.map((item, at) => queues[at % 2]!.add(item)));
+    assert.deepEqual((await taken).sort(), items.sort());
+  },
+};
