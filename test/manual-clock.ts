@@ -1,18 +1,14 @@
 import type { TestContext } from 'node:test';
 import type { Clock } from '../src/lib/clock.js';
 
-interface Sleeper {
-  until: number;
-  readonly wake: () => void;
-}
-
 /** Turns of the event loop before each step of time. */
 const TURNS = 5;
 
 /** A clock that only the test advances. */
 export class ManualClock implements Clock {
   #nowMs = 1_000;
-  #sleepers: Sleeper[] = [];
+  /** The function that ends each sleep, with its time. */
+  readonly #sleepers = new Map<() => void, number>();
   /** Called at each step of time. */
   onStep: () => void = () => undefined;
 
@@ -24,12 +20,11 @@ export class ManualClock implements Clock {
     return new Promise((resolve) => {
       if (giveUp?.aborted) return resolve();
       const end = () => {
-        this.#sleepers = this.#sleepers.filter((one) => one !== sleeper);
+        this.#sleepers.delete(end);
         giveUp?.removeEventListener('abort', end);
         resolve();
       };
-      const sleeper = { until: this.#nowMs + Math.max(ms, 0), wake: end };
-      this.#sleepers.push(sleeper);
+      this.#sleepers.set(end, this.#nowMs + Math.max(ms, 0));
       giveUp?.addEventListener('abort', end);
     });
   }
@@ -39,26 +34,26 @@ export class ManualClock implements Clock {
   }
 
   get sleepers(): number {
-    return this.#sleepers.length;
+    return this.#sleepers.size;
   }
 
   /** Advances the time and ends each sleep at its time. */
   async run(ms: number): Promise<void> {
     const end = this.#nowMs + ms;
     await settle();
-    for (;;) {
-      const next = Math.min(end, ...this.#sleepers.map((sleeper) => sleeper.until));
-      this.#nowMs = Math.max(this.#nowMs, next);
-      this.#wake();
+    const next = () => Math.min(...this.#sleepers.values());
+    do {
+      this.#nowMs = Math.max(this.#nowMs, Math.min(end, next()));
+      this.tick(0);
       await settle();
-      if (this.#nowMs >= end && !this.#sleepers.some((sleeper) => sleeper.until <= end)) return;
-    }
+    } while (this.#nowMs < end || next() <= end);
   }
 
   /** Advances the time in one step, and ends the sleeps that are due. */
   tick(ms: number): void {
     this.jump(ms);
-    this.#wake();
+    this.onStep();
+    for (const [end, untilMs] of this.#sleepers) if (untilMs <= this.#nowMs) end();
   }
 
   /** Simulates a paused process: the time advances, but sleeps have not ended when this returns. */
@@ -72,12 +67,7 @@ export class ManualClock implements Clock {
    */
   suspend(ms: number): void {
     this.#nowMs += ms;
-    for (const sleeper of this.#sleepers) sleeper.until += ms;
-  }
-
-  #wake(): void {
-    this.onStep();
-    for (const sleeper of this.#sleepers.filter((one) => one.until <= this.#nowMs)) sleeper.wake();
+    for (const [end, untilMs] of this.#sleepers) this.#sleepers.set(end, untilMs + ms);
   }
 }
 

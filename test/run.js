@@ -4,7 +4,7 @@
 //   node test/run.js --nightly             those that `.ci/run nightly` runs
 //   node test/run.js --clients             those that download and build other programs
 //   node test/run.js kv raft/log.test.ts   folders and files of all kinds
-//   node test/run.js lease                 tests whose file or title has this word
+//   node test/run.js lease                 the files that have this word in their name or in a title
 // Quick tests share a process per folder. Slow ones have a process for each file. Other options go
 // to Node's test runner: --concurrency=1 runs one process at a time.
 import { spawnSync } from 'node:child_process';
@@ -84,18 +84,17 @@ function testsBelow(folder) {
 
 function testsOf(place) {
   const path = join(root, place);
+  if (!existsSync(path)) return testsWith(place);
   return statSync(path).isDirectory() ? testsBelow(path) : [path];
 }
 
 /** A word matches at its beginning: `lock` finds `locks`, and not `clock`. */
-function patternOf(words) {
-  const escaped = words.map((word) => word.replace(/[\\^$.*+?()[\]{}|/]/g, '\\$&'));
-  return new RegExp(`(?<![a-z])(${escaped.join('|')})`, 'i');
-}
-
-/** Titles are known only when a file runs. Slow files start processes, so they must contain it. */
-function mayMatch(file, pattern) {
-  return !isSlow(file) || pattern.test(placeOf(file) + readFileSync(file, 'utf8'));
+function testsWith(word) {
+  const pattern = new RegExp(`(?<![a-z])${word}`, 'i');
+  return testsBelow(root).filter((file) => {
+    const titles = readFileSync(file, 'utf8').match(/\btest\(\s*['`].*/g) ?? [];
+    return pattern.test([placeOf(file), ...titles].join(' '));
+  });
 }
 
 /** Writes a program for a test process. Node.js starts them in the order of their names. */
@@ -123,21 +122,13 @@ function runTogether(place, together) {
   return writeProgram(place, `import { describe } from 'node:test';\n${suites.join('')}`);
 }
 
-function runAlone(file) {
-  const place = placeOf(file);
-  // The suite of a file has its name, so all its tests run if a pattern matches that.
-  return pattern ? runTogether(place, [file]) : writeProgram(place, importOf(file));
-}
-
 const argv = process.argv.slice(2);
 const words = argv.filter((argument) => !argument.startsWith('--'));
 const places = words.map((word) => word.replaceAll(sep, '/').replace(/^test\//, ''));
-const pattern = places.every((place) => existsSync(join(root, place))) ? null : patternOf(places);
 const kinds = argv.filter((option) => KINDS.includes(option));
 const options = argv.filter((option) => option.startsWith('--') && !KINDS.includes(option));
-const files = (places.length > 0 && !pattern ? places : ['.'])
+const files = (places.length > 0 ? places : ['.'])
   .flatMap(testsOf)
-  .filter((file) => !pattern || mayMatch(file, pattern))
   .filter((file) => kinds.length === 0 || kinds.includes(kindOf(file)));
 if (files.length === 0) {
   console.error(`no test found in ${places.join(', ')}`);
@@ -151,7 +142,7 @@ for (const file of files.filter((one) => !isSlow(one))) {
 }
 const scripts = [
   ...[...groups].map(([group, together]) => runTogether(group, together)),
-  ...files.filter(isSlow).map(runAlone),
+  ...files.filter(isSlow).map((file) => writeProgram(placeOf(file), importOf(file))),
 ];
 if (files.some(isSlow) && !findEtcd()) {
   console.log(
@@ -162,10 +153,6 @@ if (files.some(isSlow) && !findEtcd()) {
 const concurrency = availableParallelism() + (files.some(isSlow) ? 2 : 1);
 const flags = [`--concurrency=${concurrency}`, `--timeout=${PROCESS_TIMEOUT_MS}`, ...options];
 if (kinds.includes('--clients')) flags.push('--concurrency=1', `--timeout=${CLIENTS_TIMEOUT_MS}`);
-if (pattern) {
-  const reporter = pathToFileURL(join(root, 'matching-reporter.js')).href;
-  flags.push(`--name-pattern=${pattern}`, `--reporter=${reporter}`);
-}
 try {
   const { status } = spawnSync(
     process.execPath,

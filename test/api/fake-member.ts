@@ -18,7 +18,7 @@ import {
   type RequestContext,
 } from '../../src/member/api.js';
 import { LeaseLeasesResponse, RangeRequest } from '../../src/rpc/generated/etcdserverpb.js';
-import type { ClusterHealth } from '../../src/rpc/generated/raftkv.status.js';
+import { type ClusterHealth, DescribedMember } from '../../src/rpc/generated/raftkv.status.js';
 import { ManualClock } from '../manual-clock.js';
 
 export const CLUSTER_ID = 0xcdf8_1819_4e3a_8c32n;
@@ -230,17 +230,7 @@ export class FakeMember implements MemberApi {
   }
 
   async describeMembers() {
-    return this.records.map((record) => ({
-      ...record,
-      peerUrls: [],
-      clientUrls: [],
-      status: undefined,
-      phase: '',
-      voteChange: '',
-      isUnhealthy: false,
-      zone: '',
-      votersOption: 0,
-    }));
+    return this.records.map((record) => DescribedMember.decode(DescribedMember.encode(record)));
   }
 
   voterCount = 0;

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
-import cluster, { type Worker } from 'node:cluster';
-import { once } from 'node:events';
+import cluster from 'node:cluster';
+import { EventEmitter, once } from 'node:events';
 import { rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { NodeOptions } from '../../src/index.js';
@@ -10,42 +10,39 @@ import { atEnd, folder } from './support.js';
 interface ApplicationReply {
   readonly id: number;
   readonly result?: unknown;
-  readonly error?: { readonly code: string; readonly message: string };
+  readonly error?: Error;
 }
 
 /** A process with an embedded node: a worker of node:cluster that runs application-child.ts. */
 export class Application {
   /** Resolves to the exit code. */
   readonly exited: Promise<unknown>;
-  readonly #worker: Worker;
-  readonly #waiting = new Map<number, (answer: ApplicationReply) => void>();
-  readonly #listens: Promise<unknown>;
+  readonly #worker;
+  /** Emits each reply under the id of its command. The process sends 0 when it listens. */
+  readonly #replies = new EventEmitter();
+  readonly #listens = once(this.#replies, '0');
   #lastId = 0;
 
   constructor(options: NodeOptions, execArgv: string[] = []) {
     // The compiled file, beside this one.
     cluster.setupPrimary({ exec: join(import.meta.dirname, 'application-child.js'), execArgv });
     this.#worker = cluster.fork({ NODE_UNDER_TEST: JSON.stringify(options) });
-    this.#listens = once(this.#worker, 'message');
-    this.#worker.on('message', (answer: ApplicationReply) =>
-      this.#waiting.get(answer.id)?.(answer),
+    this.#worker.on('message', (reply: ApplicationReply) =>
+      this.#replies.emit(`${reply.id}`, reply),
     );
     this.exited = once(this.#worker, 'exit').then(([code]: unknown[]) => code);
     atEnd(() => this.kill());
   }
 
-  async ask<Name extends keyof Commands>(
-    name: Name,
-    ...values: Parameters<Commands[Name]>
-  ): Promise<Awaited<ReturnType<Commands[Name]>>> {
+  async ask<Name extends keyof Commands>(name: Name, ...values: Parameters<Commands[Name]>) {
     await this.#listens;
     const id = ++this.#lastId;
-    const answered = new Promise<ApplicationReply>((resolve) => this.#waiting.set(id, resolve));
     this.#worker.send([id, name, ...values]);
-    const { result, error } = await Promise.race([
-      answered,
-      this.exited.then(() => assert.fail(`the process has ended during ${name}`)),
-    ]);
+    const ended = this.exited.then(() => assert.fail(`the process has ended during ${name}`));
+    const [reply] = (await Promise.race([once(this.#replies, `${id}`), ended])) as [
+      ApplicationReply,
+    ];
+    const { result, error } = reply;
     if (error) throw Object.assign(new Error(error.message), error);
     return result as Awaited<ReturnType<Commands[Name]>>;
   }
@@ -76,7 +73,7 @@ export class Application {
   }
 
   async kill(): Promise<void> {
-    this.#worker.process.kill('SIGKILL');
+    this.signal('SIGKILL');
     await this.exited;
   }
 }
@@ -92,9 +89,9 @@ export async function startApplications(all: readonly NodeOptions[]): Promise<Ap
 export async function withFirst(
   applications: readonly Application[],
   isIt: (application: Application) => Promise<boolean>,
-): Promise<[Application, Application, Application, ...Application[]]> {
+) {
   const answers = await Promise.all(applications.map(isIt));
   assert.equal(answers.filter(Boolean).length, 1);
   const sorted = [true, false].flatMap((is) => applications.filter((_, at) => answers[at] === is));
-  return sorted as [Application, Application, Application];
+  return sorted as [Application, Application, Application, ...Application[]];
 }

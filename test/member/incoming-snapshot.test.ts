@@ -4,7 +4,8 @@ import { StorageError } from '../../src/raft/errors.js';
 import type { InstallSnapshotArgs } from '../../src/raft/messages.js';
 import { SnapshotChunk } from '../../src/rpc/generated/raftkv.store.js';
 import { seal } from '../../src/storage/checksums.js';
-import { heartbeat, memberHome } from './support.js';
+import { heartbeat } from '../raft/support/paper.js';
+import { memberHome } from './support.js';
 
 const TIMEOUT = { timeout: 30_000 };
 const CLUSTER = [1n, 2n, 3n];

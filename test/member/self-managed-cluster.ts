@@ -1,5 +1,4 @@
 import assert from 'node:assert/strict';
-import type { SelfManagementOptions } from '../../src/member/options.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Host } from '../simulation/cluster.js';
 import type { Profile } from '../simulation/profile.js';
@@ -11,32 +10,28 @@ export const TEMPORARY = { voters: 3, leavesOnStop: true };
 
 /** A simulated self-managed cluster with the default timeouts, and what a platform does to it. */
 export class Deployment {
-  readonly sim: Simulation;
-  /** How often each line was logged, as `log: MESSAGE`. */
-  readonly counts = new Map<string, number>();
-
   private constructor(
-    private readonly options: SelfManagementOptions | undefined,
-    seed: number,
-    overrides: Partial<Profile>,
-  ) {
-    const profile = { members: Math.min(3, options?.voters ?? 3), raft: defaultRaftOptions };
-    this.sim = Simulation.scripted({
-      seed,
-      profile: { ...profile, ...overrides },
-      counts: this.counts,
-    });
-  }
+    readonly sim: Simulation,
+    private readonly options: Host['selfManagement'],
+    /** How often each line was logged, as `log: MESSAGE`. */
+    readonly counts: Map<string, number>,
+  ) {}
 
   /** Resolves when all replicas are ready. Without options, they are managed by hand. */
   static async start(
-    options: SelfManagementOptions | undefined,
+    options: Host['selfManagement'],
     replicas = 3,
     seed = 1,
-    profile: Partial<Profile> = {},
-  ): Promise<Deployment> {
-    const deployment = new Deployment(options, seed, profile);
-    const { sim } = deployment;
+    changes?: Partial<Profile>,
+  ) {
+    const profile = {
+      members: Math.min(3, options?.voters ?? 3),
+      raft: defaultRaftOptions,
+      ...changes,
+    };
+    const counts = new Map<string, number>();
+    const sim = Simulation.scripted({ seed, profile, counts });
+    const deployment = new Deployment(sim, options, counts);
     for (const host of sim.members) host.selfManagement = options;
     await sim.electAny();
     await deployment.untilReady(sim.members);
@@ -52,8 +47,7 @@ export class Deployment {
   }
 
   get leader(): Host {
-    assert.ok(this.sim.cluster.leader);
-    return this.sim.cluster.leader;
+    return this.sim.cluster.leader ?? assert.fail('there is no leader');
   }
 
   /** The machines of the voters, the leader first. */

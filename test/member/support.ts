@@ -112,8 +112,6 @@ export const LONG_ELECTION_TIMEOUT = {
   raft: { ...defaultMemberOptions.raft, electionTimeoutMs: 10_000 },
 };
 
-export { heartbeat };
-
 /** The options of member 1 of `ids`. */
 export function memberOptions(ids: readonly bigint[]): MemberOptions {
   const unnamed = { name: '', peerURLs: [], clientURLs: [], isLearner: false };

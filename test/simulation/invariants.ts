@@ -5,6 +5,7 @@ import type {
   LogEntry,
   LogIndex,
   MemberId,
+  RequestVoteArgs,
   Term,
 } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
@@ -35,6 +36,7 @@ class Seen {
   readonly entries: LogEntry[] = [];
 }
 
+type Position = Pick<LogEntry, 'index' | 'term'>;
 type Change = { readonly index: LogIndex; readonly configuration: Configuration };
 
 /**
@@ -93,9 +95,7 @@ export class Invariants {
           `applies ${index}@${term} after ${lastApplied + position}`,
         );
       }
-      if (!member.disk.holds(index, term)) {
-        this.#violate('durability', member, `applies ${index} before it is synced`);
-      }
+      this.#requireSynced(member, 'applies', { index, term });
     }
   }
 
@@ -111,18 +111,14 @@ export class Invariants {
 
   onRequest(from: Observed, rpc: RpcName, args: object): void {
     // A candidate that requests votes has voted for itself.
-    if (rpc === 'requestVote') this.#onVote(from, args as Rpcs['requestVote']['args']);
-    if (rpc === 'appendEntries') this.#onAnnounced(from, args as Rpcs['appendEntries']['args']);
-  }
-
-  #onAnnounced(leader: Observed, args: Rpcs['appendEntries']['args']): void {
-    const { term, leaderId, leaderSavedIndex: index } = args;
+    if (rpc === 'requestVote') this.#onVote(from, args as RequestVoteArgs);
+    if (rpc !== 'appendEntries') return;
+    const { term, leaderId, leaderSavedIndex: index } = args as Rpcs['appendEntries']['args'];
     if (index <= (this.#announced.get(term)?.index ?? 0)) return;
     this.#announced.set(term, { leaderId, index });
     // Entries of earlier terms do not count.
-    if (this.#entries.has(`${index}@${term}`) && !leader.disk.holds(index, term)) {
-      this.#violate('durability', leader, `announces ${index}@${term} before it is synced`);
-    }
+    if (this.#entries.has(`${index}@${term}`))
+      this.#requireSynced(from, 'announces', { index, term });
   }
 
   onReply(from: Observed, rpc: RpcName, request: object, response: object): void {
@@ -143,7 +139,12 @@ export class Invariants {
     }
   }
 
-  #onVote(voter: Observed, { term, candidateId, preVote }: Rpcs['requestVote']['args']): void {
+  #requireSynced(member: Observed, action: string, { index, term }: Position): void {
+    if (member.disk.holds(index, term)) return;
+    this.#violate('durability', member, `${action} ${index}@${term} before it is synced`);
+  }
+
+  #onVote(voter: Observed, { term, candidateId, preVote }: RequestVoteArgs): void {
     if (preVote) return;
     const earlier = this.#votes.get(`${voter.id}/${term}`) ?? candidateId;
     if (earlier !== candidateId) {
@@ -160,14 +161,10 @@ export class Invariants {
     }
   }
 
-  #onAcknowledged(member: Observed, { index, term }: Pick<LogEntry, 'index' | 'term'>, leaderTerm: Term): void {
-    if (!member.disk.holds(index, term)) {
-      this.#violate('durability', member, `acknowledges ${index}@${term} before it is synced`);
-    }
-    this.#acknowledged.set(
-      `${member.id}/${leaderTerm}`,
-      Math.max(index, this.#acknowledgedBy(member.id, leaderTerm)),
-    );
+  #onAcknowledged(member: Observed, last: Position, leaderTerm: Term): void {
+    this.#requireSynced(member, 'acknowledges', last);
+    const index = Math.max(last.index, this.#acknowledgedBy(member.id, leaderTerm));
+    this.#acknowledged.set(`${member.id}/${leaderTerm}`, index);
   }
 
   #acknowledgedBy(id: MemberId, leaderTerm: Term): LogIndex {

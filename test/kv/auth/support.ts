@@ -8,11 +8,14 @@ import { Driver } from '../support.js';
 const TYPES: Record<string, number> = { ...PermissionType, readwrite: PermissionType.readWrite };
 
 /** The operations and requests of the commands, by their first two words. */
-function parseCommands([name, second, key, rangeEnd]: string[]) {
+function parseCommands([name, second, key, rangeEnd]: string[]): Record<
+  string,
+  [AuthOperation, Buffer]
+> {
   const op = AuthOperation;
   const options = { noPassword: second === 'nopassword' };
   const perm = { permType: TYPES[second ?? ''], key, rangeEnd };
-  const commands: Record<string, [AuthOperation, Buffer]> = {
+  return {
     'auth enable': [op.enable, Buffer.alloc(0)],
     'auth disable': [op.disable, Buffer.alloc(0)],
     'user add': [
@@ -43,14 +46,13 @@ function parseCommands([name, second, key, rangeEnd]: string[]) {
       api.AuthRoleRevokePermissionRequest.encode({ role: name, key: second, rangeEnd: key }),
     ],
   };
-  return commands;
 }
 
 /** Changes users and roles with commands like those of etcdctl. */
 export class AuthDriver {
   constructor(readonly driver: Driver) {}
 
-  static async start(options: KvStateMachineOptions = {}): Promise<AuthDriver> {
+  static async start(options?: KvStateMachineOptions): Promise<AuthDriver> {
     return new AuthDriver(await Driver.start(options));
   }
 

@@ -1,6 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { heartbeat, LONG_ELECTION_TIMEOUT, memberHome, peers } from '../support.js';
+import { heartbeat } from '../../raft/support/paper.js';
+import { LONG_ELECTION_TIMEOUT, memberHome, peers } from '../support.js';
 import { RecordingListener, watchOf } from './support.js';
 
 test('a follower asks to learn of commits at once only while it has a watch', async (t) => {

@@ -1,10 +1,8 @@
-import type { EtcdBackup } from '../../../src/backup/format/reader.js';
-import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
+import { type EtcdBackup, FIRST_ENTRY } from '../../../src/backup/format/reader.js';
 import { NOTHING, offerOf } from '../../../src/backup/restore/listing.js';
 import { type ClusterMember, restoreMember } from '../../../src/backup/restore/new-member.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';
-import type { RestoreOffer } from '../../../src/rpc/generated/raftkv.join.js';
 import type { Disk } from '../../../src/storage/disk.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 
@@ -21,31 +19,27 @@ export function drawBackups(random: SeededRandom): Backup[] {
   return random.pick([[], [intact], [intact], [damaged, intact]]);
 }
 
-export interface RestorerParts {
-  readonly disk: Disk;
-  /** Reading a folder or a file takes time. */
-  readonly read: () => Promise<void>;
-  /** Called before the data are written. Returns the revision at which the cluster begins. */
-  readonly onRestore: (cluster: ClusterMember, backup: Backup) => number;
-}
-
 /** The backups of one process. A model of src/backup/restore/source.ts. */
 export class SimRestorer implements Restorer {
-  offer: RestoreOffer = offerOf({ ...NOTHING, problem: 'not read yet', isUnknown: true });
+  offer = offerOf({ ...NOTHING, problem: 'not read yet', isUnknown: true });
 
   constructor(
     private backups: readonly Backup[],
-    private readonly parts: RestorerParts,
+    private readonly disk: Disk,
+    /** Reading a folder or a file takes time. */
+    private readonly read: () => Promise<void>,
+    /** Called before the data are written. Returns the revision at which the cluster begins. */
+    private readonly onRestore: (cluster: ClusterMember, backup: Backup) => number,
   ) {}
 
   async refresh(): Promise<void> {
-    if (this.offer.isUnknown) await this.parts.read();
+    if (this.offer.isUnknown) await this.read();
     const locations = this.backups.map(({ revision }) => `n1-20260102T120000Z-c7-r${revision}.db`);
     this.offer = offerOf({ ...NOTHING, locations });
   }
 
   async restore(cluster: ClusterMember): Promise<boolean> {
-    const { disk, read, onRestore } = this.parts;
+    const { disk, read, onRestore } = this;
     const [backup, ...older] = this.backups as [Backup];
     await read();
     if (backup.isDamaged) {

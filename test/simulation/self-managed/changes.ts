@@ -2,7 +2,7 @@ import { voterSets } from '../../../src/raft/configuration.js';
 import type { Configuration, MemberId } from '../../../src/raft/messages.js';
 import { MAX_OVERTAKEN_MS } from '../../../src/testing/simulation/links.js';
 import { assertInvariant } from '../violation.js';
-import type { MemberProcess } from './member-process.js';
+import type { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
 /**

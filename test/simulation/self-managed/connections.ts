@@ -3,7 +3,7 @@ import type { PeerAddress } from '../../../src/raft/ports.js';
 import type { Introduction } from '../../../src/rpc/generated/raftkv.raft.js';
 import type { Handshake, HandshakeAnswer } from '../../../src/transport/handshake.js';
 import { PORT_CLOSED } from './addresses.js';
-import type { MemberProcess } from './member-process.js';
+import type { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
 const STATUS = { case: 'status', value: { healthMaxAgeMs: 0, isRepairing: false } } as const;

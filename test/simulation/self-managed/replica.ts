@@ -27,7 +27,7 @@ import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
 import { Condition, HangingDisk } from './conditions.js';
 import { Connections } from './connections.js';
-import { MemberProcess } from './member-process.js';
+import { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
 /** The wall clock at the start of the simulation. */
@@ -398,17 +398,18 @@ export class Replica extends Machine {
 
   #restorer(disk: Disk) {
     const clock = this.#clockOf(this);
-    return new SimRestorer(this.backups, {
+    return new SimRestorer(
+      this.backups,
       disk,
-      read: () => clock.sleep(this.#random.logUniform(1, 1_000)),
-      onRestore: ({ members, ...ids }, { revision }) => {
+      () => clock.sleep(this.#random.logUniform(1, 1_000)),
+      ({ members, ...ids }, { revision }) => {
         const firstRevision = this.#raisedRevision();
         const identity = { ...ids, initialMembers: members, joinedMembers: [], firstRevision };
         this.#processOf(identity).cluster.backupRevision = revision;
         this.world.count('restore: begun');
         return firstRevision;
       },
-    });
+    );
   }
 
   #raisedRevision(): number {

@@ -7,9 +7,8 @@ import { Network, type NetworkOptions } from '../../../src/testing/simulation/ne
 import { findLeader, raftOf } from '../inspect.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
-import { Clusters } from './clusters.js';
 import { ObservedLinks } from './conditions.js';
-import { MemberProcess } from './member-process.js';
+import { Clusters, MemberProcess } from './clusters.js';
 import { drawProfile, type Profile } from './profile.js';
 import { Replica } from './replica.js';
 
