@@ -1,7 +1,7 @@
 // Finds the release of etcd whose behaviour raftkv has (ETCD_VERSION in src/lib/version.ts), for
 // tests and tools. `node test/etcd.js` builds it from its Go modules and prints the folder of its
 // programs.
-import { spawnSync } from 'node:child_process';
+import { execFileSync, spawnSync } from 'node:child_process';
 import console from 'node:console';
 import {
   cpSync,
@@ -61,13 +61,7 @@ function buildEtcd() {
   const programs = join(cache, 'bin');
   if (existsSync(programs)) return programs;
   const folder = mkdtempSync(join(tmpdir(), 'etcd-build-'));
-  const go = (...args) => {
-    const { error, status, stderr } = spawnSync('go', args, { cwd: folder, encoding: 'utf8' });
-    if (error) {
-      throw new Error(`cannot start go: ${error.message}. Install Go, or set ETCD_PROGRAMS`);
-    }
-    if (status !== 0) throw new Error(`go ${args.join(' ')} failed: ${stderr}`);
-  };
+  const go = (...args) => execFileSync('go', args, { cwd: folder, stdio: 'pipe' });
   const main = (name, imported, call) => {
     mkdirSync(join(folder, name), { recursive: true });
     writeFileSync(
@@ -75,7 +69,7 @@ function buildEtcd() {
       `package main\n\nimport (${imported})\n\nfunc main() { ${call} }\n`,
     );
   };
-  console.error(`Building etcd ${RELEASE} in ${cache}. This takes some minutes.`);
+  console.error(`Building etcd ${RELEASE} in ${cache} with Go. This takes some minutes.`);
   try {
     go('mod', 'init', 'example/etcd');
     main('etcd', '"os"; "go.etcd.io/etcd/server/v3/etcdmain"', 'etcdmain.Main(os.Args)');

@@ -1,7 +1,6 @@
 // The model of disasters.slow.test.ts: clusters that write backups, with wrong clocks.
 import { type BackupMember, ScheduledBackups } from '../../src/backup/schedule.js';
 import type { BackupStore } from '../../src/backup/stores/store.js';
-import type { BackupPlan } from '../../src/config/backups.js';
 import { raisedRevision } from '../../src/kv/timeline.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import { SnapshotStreamError } from '../../src/storage/errors.js';
@@ -75,7 +74,7 @@ export class World {
     return this.#files.get(location) as File;
   }
 
-  planOf(name: string): BackupPlan {
+  planOf(name: string) {
     const directory = `s3://${this.#isShared ? 'shared' : name}/backups/`;
     return { directory, intervalMs: INTERVAL_MS, retention: this.#retention };
   }

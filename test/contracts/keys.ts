@@ -37,14 +37,10 @@ export const KEYS: Cases = {
 
   async 'a conditional put is applied only if its condition is true'({ coordinator, name }) {
     const { revision } = await coordinator.put(name, 'first', { ifAbsent: true });
-    await assert.rejects(coordinator.put(name, 'again', { ifAbsent: true }), {
-      code: 'COORDINATION_CONFLICT',
-      maybeApplied: false,
-    });
+    const conflict = { code: 'COORDINATION_CONFLICT', maybeApplied: false };
+    await assert.rejects(coordinator.put(name, 'again', { ifAbsent: true }), conflict);
     await coordinator.put(name, 'second', { ifRevision: revision });
-    await assert.rejects(coordinator.put(name, 'third', { ifRevision: revision }), {
-      code: 'COORDINATION_CONFLICT',
-    });
+    await assert.rejects(coordinator.put(name, 'third', { ifRevision: revision }), conflict);
     assert.equal((await coordinator.get(name))?.value, 'second');
   },
 
@@ -111,26 +107,9 @@ export const KEYS: Cases = {
     });
     const first = await own.txn(txn);
     assert.equal(first.succeeded, true);
-    assert.deepEqual(
-      first.results[1]?.entries.map(({ key, value, revision }) => [
-        key,
-        value,
-        revision <= first.revision,
-      ]),
-      [
-        ['a', '1', true],
-        ['b', '2', true],
-      ],
-    );
-    const second = await own.txn(txn);
-    assert.equal(second.succeeded, false);
-    assert.deepEqual(
-      second.results.map(({ deleted, entries }) => [deleted, entries.length]),
-      [
-        [1, 0],
-        [0, 1],
-      ],
-    );
+    assert.deepEqual(first.results[1]?.entries, await own.list(''));
+    const { succeeded, results } = await own.txn(txn);
+    assert.deepEqual([succeeded, results[0]?.deleted, results[1]?.entries.length], [false, 1, 1]);
     const compared = await own.txn({
       if: [
         { key: 'b', revision: first.revision },

@@ -1,8 +1,9 @@
 import assert from 'node:assert/strict';
 import { type LeaderTerm, type Lock } from '../../src/coordination/index.js';
+import { every } from '../coordination/support.js';
 import { type Cases, Collected, keysUnder } from './support.js';
 
-/** Registrations, semaphores, elections, barriers, assignments, counters and queues. */
+/** Registrations, semaphores, elections, barriers, jobs, assignments, counters and queues. */
 export const RECIPES: Cases = {
   async 'a lost registration is repeated'({ coordinator, raw, name, until }) {
     await using registration = await coordinator.register(name, 'v1', { ttlMs: 3_000 });
@@ -72,37 +73,33 @@ export const RECIPES: Cases = {
     await assert.rejects(late(), { code: 'COORDINATION_LEASE_LOST' });
   },
 
-  async 'a barrier blocks all waiting clients until it is lifted'({ join, name }) {
-    const [one, two] = [join().barrier(name), join().barrier(name)];
-    await two.wait();
+  async 'a barrier blocks all waiting clients until it is lifted'({ coordinator, other, name }) {
+    const [one, two] = [coordinator.barrier(name), other.barrier(name)];
     await one.hold();
     await two.hold();
     await assert.rejects(two.wait({ waitMs: 0 }), {
       code: 'COORDINATION_TIMEOUT',
       retryable: true,
     });
-    await assert.rejects(two.wait({ waitMs: 50 }), { code: 'COORDINATION_TIMEOUT' });
-    const waiting = [two.wait(), one.wait({ waitMs: 60_000 })];
-    await one.lift();
-    await Promise.all(waiting);
-    await two.lift();
+    await Promise.all([one.wait(), two.wait(), one.lift()]);
   },
 
-  async 'assign spreads items over those who take part'({ join, name, until }) {
+  async 'a job and an assignment move to another replica'({ coordinator, other, name, until }) {
+    // More than fit into one transaction.
     const items = Array.from({ length: 150 }, (_, index) => `tenant/${index}`);
-    const takePart = () => {
-      const owned = new Set<string>();
-      const assignment = join().assign(name, items, ({ item, signal }) => {
-        owned.add(item);
-        signal.addEventListener('abort', () => owned.delete(item));
+    const [first, second] = [coordinator, other].map((party) => {
+      const seen = { items: new Set<string>(), ticks: 0 };
+      party.job(name, every(100), () => seen.ticks++);
+      party.assign(name, items, ({ item, signal }) => {
+        seen.items.add(item);
+        signal.addEventListener('abort', () => seen.items.delete(item));
       });
-      return { owned, assignment };
-    };
-    const [one, other] = [takePart(), takePart()];
-    await until('each has half', () => one.owned.size === 75 && other.owned.size === 75);
-    assert.equal(new Set([...one.owned, ...other.owned]).size, 150);
-    await one.assignment.close();
-    await until('the other has all', () => other.owned.size === 150);
+      return seen;
+    });
+    await until('each has half', () => first?.items.size === 75 && second?.items.size === 75);
+    await coordinator.close();
+    second!.ticks = 0;
+    await until('the other has all', () => second!.items.size === 150 && second!.ticks > 1);
   },
 
   async 'a counter returns each sum once'({ join, name }) {

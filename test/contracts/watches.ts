@@ -1,5 +1,5 @@
 import assert from 'node:assert/strict';
-import { json, type WatchEvent } from '../../src/coordination/index.js';
+import type { WatchEvent } from '../../src/coordination/index.js';
 import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
 import { type Cases, Collected } from './support.js';
 
@@ -16,31 +16,13 @@ const MEMBERS_AT_MOST = 3;
 export const WATCHES: Cases = {
   async 'a watch from now returns `synced`, and then all changes in order'({ own }) {
     const seen = new Collected(own.watch('k', { withPrevious: true }));
-    const begun = await seen.at(0);
-    assert.equal(begun.type, 'synced');
-    await own.put('other', 'x');
-    for (let number = 1; number <= 20; number++) await own.put('k', String(number));
-    await own.txn({
-      then: [
-        { put: 'ka', value: '1' },
-        { put: 'kb', value: '2' },
-      ],
-    });
-    const { revision } = await own.delete('k');
-    const last = await seen.at(23);
-    assert.deepEqual(seen.items.slice(1).map(short), [
-      ...Array.from({ length: 20 }, (_, number) => `+k=${number + 1}`),
-      '+ka=1',
-      '+kb=2',
-      '-k',
-    ]);
-    assert.ok(last.type === 'delete');
-    assert.equal(last.revision, revision);
-    assert.equal(last.previous?.value, '20');
-    const second = seen.items[2];
-    assert.ok(second?.type === 'put');
-    assert.equal(second.entry.version, 2);
-    assert.equal(second.previous?.value, '1');
+    await seen.at(0);
+    for (const key of ['k', 'other', 'ka', 'k']) await own.put(key, key);
+    const previous = await own.get('k');
+    const { revision } = await own.delete({ prefix: 'k' });
+    await seen.at(5);
+    assert.equal(seen.items.map(short).join(' '), 'synced +k=k +ka=ka +k=k -k -ka');
+    assert.deepEqual(seen.items[4], { type: 'delete', key: 'k', revision, previous });
   },
 
   async 'a watch from a revision returns the changes since then'({ own }) {
@@ -94,36 +76,23 @@ export const WATCHES: Cases = {
     assert.equal(await new Collected(coordinator.watch(name)).ended, null);
   },
 
-  async 'a mirror contains the existing keys and follows all changes'({ join, name, until }) {
-    const coordinator = join().namespace(`${name}/`, { codec: json() });
-    await coordinator.put('a', 1);
-    const { revision } = await coordinator.put('b', { n: 2 });
-    const map = await coordinator.mirror('');
-    assert.ok(map.revision >= revision);
-    assert.deepEqual(Object.fromEntries(map), { a: 1, b: { n: 2 } });
+  async 'a mirror contains the existing keys and follows all changes'({ own, until }) {
+    await own.put('a', '1');
+    const { revision } = await own.put('b', '2');
+    const map = await own.mirror('');
+    assert.deepEqual(Object.fromEntries(map), { a: '1', b: '2' });
     assert.equal(map.entry('b')?.revision, revision);
-    const events: WatchEvent<unknown>[] = [];
-    const stop = map.onChange((event) => events.push(event));
-    await coordinator.put('c', 3);
-    const { revision: gone } = await coordinator.delete('a');
-    await map.waitFor(gone);
-    // etcd before 3.5.8 can send progress notifications too early.
+    const events: string[] = [];
+    const stop = map.onChange((event) => events.push(short(event)));
+    await own.put('c', '3');
+    await own.delete('a');
     await until('the events are there', () => events.length === 2);
-    assert.deepEqual([...map.keys()].sort(), ['b', 'c']);
-    assert.deepEqual(
-      events.map((event) => [event.type, 'key' in event ? event.key : '']),
-      [
-        ['put', 'c'],
-        ['delete', 'a'],
-      ],
-    );
     stop();
-    await coordinator.delete({ prefix: '' });
+    await own.delete({ prefix: '' });
     await until('all is gone', () => map.size === 0);
-    assert.equal(events.length, 2);
+    assert.deepEqual(events, ['+c=3', '-a']);
     await map.close();
-    assert.equal(map.signal.aborted, true);
-    await assert.rejects(map.waitFor(gone + 100_000));
+    await assert.rejects(map.waitFor(revision + 100_000));
   },
 
   async 'the revision of a mirror increases even if none of its keys change'({

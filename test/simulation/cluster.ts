@@ -235,7 +235,7 @@ export class Cluster {
       clientURLs: [`http://${name}:2379`],
       initialMembers: isInitialMember ? recordsOf(this.#initialMembers) : [],
       joinedMembers: recordsOf(this.configuration),
-      ...(isInitialMember && profile.firstRevision > 1 && { firstRevision: profile.firstRevision }),
+      ...(isInitialMember && { firstRevision: profile.firstRevision }),
       reserveBytes: LEAST_FREE_BYTES,
       strictReconfigCheck: profile.membership?.isStrict ?? true,
       maxLearners: 2,

@@ -1,6 +1,5 @@
 import type { ChangeOfOne } from '../../src/kv/members.js';
 import { MemberError } from '../../src/member/errors.js';
-import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { Host } from './cluster.js';
 import type { MembershipProfile } from './profile.js';
 import type { Simulation } from './simulation.js';
@@ -16,7 +15,7 @@ const UNDECIDED = /^MEMBER_(TIMEOUT|STOPPED|LEADER_CHANGED|REMOVED)/;
  * machines, often late.
  */
 export class Operator {
-  readonly #random: SeededRandom;
+  readonly #random;
   /** Machines of members that may be added. */
   readonly #joining = new Set<Host>();
   #uncertainUntilMs = 0;

@@ -69,7 +69,7 @@ export class Oracle {
   constructor(
     private readonly scheduler: Scheduler,
     private readonly fastestRate: number,
-    firstRevision: number,
+    firstRevision = 1,
   ) {
     if (firstRevision > 1) this.model.revision = this.model.compactRevision = firstRevision;
   }

@@ -1,4 +1,4 @@
-import type { Tuning } from '../../src/member/options.js';
+import type { MemberOptions, Tuning } from '../../src/member/options.js';
 import { defaultRaftOptions } from '../../src/raft/options.js';
 import { perfectNetwork } from '../../src/testing/simulation/links.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
@@ -11,8 +11,6 @@ export const calm = {
   tuning: {} as Tuning,
   /** Members understand the commands of this version only from their second start on. */
   isUpgraded: false,
-  /** See MemberOptions. */
-  firstRevision: 1,
   /** A minority starts for the first time when the faults have ended, and others are down. */
   startsLate: false,
   network: perfectNetwork,
@@ -36,7 +34,7 @@ export const calm = {
 };
 
 /** Everything that is drawn once. Each seed draws a mixture of its own (swarm testing). */
-export type Profile = Readonly<typeof calm>;
+export type Profile = Readonly<typeof calm & Pick<MemberOptions, 'firstRevision'>>;
 export type MembershipProfile = ReturnType<typeof drawMembership>;
 export type Focus = 'membership' | 'leader disk' | 'disk faults';
 
@@ -105,7 +103,7 @@ export function drawProfile(random: SeededRandom, focus?: Focus): Profile {
     leaseClients: random.between(0, 3),
     lockClients: random.pick([0, 0, 0, 2, 4]),
     // Microseconds of a clock. The lower 32 bits overflow during the run.
-    firstRevision: random.chance(0.5) ? 419_095 * 2 ** 32 - random.between(1, 200) : 1,
+    ...someOf({ firstRevision: 419_095 * 2 ** 32 - random.between(1, 200) }),
   };
 }
 

@@ -7,32 +7,21 @@ import {
   type UnaryContext,
 } from '../../../src/rpc/handlers.js';
 
-interface Given {
-  readonly metadata?: Readonly<Record<string, string>>;
-  readonly peerCommonName?: string | null;
-  readonly peerAddress?: string;
-  readonly remainingMs?: number;
-  readonly caller?: Credentials | null;
-}
+type Given = Partial<Omit<TestCall, 'metadata'> & { metadata: Record<string, string> }>;
 
 /** A call context for tests. */
 export class TestCall implements UnaryContext {
-  readonly peerCommonName: string | null;
-  readonly peerAddress: string;
-  readonly remainingMs: number;
+  readonly peerCommonName: string | null = null;
+  readonly peerAddress: string = '127.0.0.1:1';
+  readonly remainingMs: number = Infinity;
   caller?: Credentials | null;
   budget = MEMBER_BUDGET;
+  readonly metadata: CallContext['metadata'];
   #listener: (() => void) | null = null;
 
-  constructor(private readonly given: Given = {}) {
-    this.peerCommonName = given.peerCommonName ?? null;
-    this.peerAddress = given.peerAddress ?? '127.0.0.1:1';
-    this.remainingMs = given.remainingMs ?? Infinity;
-    if (given.caller !== undefined) this.caller = given.caller;
-  }
-
-  metadata(key: string): string | undefined {
-    return this.given.metadata?.[key];
+  constructor({ metadata, ...fields }: Given = {}) {
+    Object.assign(this, fields);
+    this.metadata = (key) => metadata?.[key];
   }
 
   onCancel(listener: (() => void) | null): void {

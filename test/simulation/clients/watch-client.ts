@@ -13,7 +13,7 @@ const POLL_MS = 100;
  * gone. Compares all events with the model.
  */
 export class Watcher {
-  #request: WatchRequest;
+  #request;
   /** All events before this revision have arrived. 0: a watch from now on that has not begun. */
   #next = 0;
   #state: 'reading' | 'slow' | 'ended' | 'compacted' = 'ended';

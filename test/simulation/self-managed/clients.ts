@@ -14,28 +14,20 @@ export async function runClient(world: World): Promise<void> {
   }
 }
 
-/** Writes at a new leader, and then reads everywhere: others may still follow the former one. */
-export async function writeAfterElection(world: World, leader: Replica): Promise<void> {
-  if (!(await write(world, leader))) return;
-  for (const replica of world.replicas) void read(world, replica);
-}
-
-/** Resolves to whether both have succeeded. */
-export async function writeAndRead(world: World, replica: Replica): Promise<boolean> {
-  const isServed = (await write(world, replica)) && (await read(world, replica));
+/**
+ * Writes at `writer`, and then reads at `readers`. The oracle checks that each read shows every
+ * write that was acknowledged. Resolves to whether all have succeeded.
+ */
+export async function writeAndRead(world: World, writer: Replica, readers = () => [writer]) {
+  const put = { key: `k${world.random.below(4)}` };
+  if (!(await request(world, writer, (member, oracle) => oracle.put(member, put)))) return false;
+  const range = { key: '\0', rangeEnd: '\0' };
+  const reads = readers().map((reader) =>
+    request(world, reader, (member, oracle) => oracle.read(member, range)),
+  );
+  const isServed = (await Promise.all(reads)).every(Boolean);
   if (isServed) world.count('answered: write and read');
   return isServed;
-}
-
-function write(world: World, replica: Replica): Promise<boolean> {
-  const put = { key: `k${world.random.below(4)}` };
-  return request(world, replica, (member, oracle) => oracle.put(member, put));
-}
-
-/** The oracle checks that the read shows every write that was acknowledged. */
-function read(world: World, replica: Replica): Promise<boolean> {
-  const range = { key: '\0', rangeEnd: '\0' };
-  return request(world, replica, (member, oracle) => oracle.read(member, range));
 }
 
 /** Resolves to whether the request has succeeded, and never if the member ends first. */

@@ -7,7 +7,7 @@ import { Oracle } from '../oracle.js';
 import { beforeApply, raftOf } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { checkChange } from './changes.js';
-import { writeAfterElection } from './clients.js';
+import { writeAndRead } from './clients.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';
 import { DurableLog } from '../durable-log.js';
 import { Condition } from './conditions.js';
@@ -216,7 +216,8 @@ export class Clusters {
     }
     if (cluster.elections < leaders.size) {
       cluster.elections = leaders.size;
-      void writeAfterElection(this.world, process.replica);
+      // Others may still follow the former leader.
+      void writeAndRead(this.world, process.replica, () => this.world.replicas);
     }
     if (highestCommit <= cluster.firstIndex || this.established.includes(cluster)) return;
     for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
