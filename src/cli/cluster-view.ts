@@ -2,7 +2,7 @@
 import { text as readText } from 'node:stream/consumers';
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
-import { sourceOf } from '../client/tls-options.js';
+import { createTlsSource } from '../client/tls-options.js';
 import type { CallOptions } from '../client/types.js';
 import { asError } from '../lib/errors.js';
 import { sendRequest } from '../lib/http.js';
@@ -146,13 +146,13 @@ export class WaitingError extends Failure {}
 
 /** Whether a call failed in the way that calls to a replica that is waiting to join do. */
 function lacksGrpc(thrown: unknown): boolean {
-  return asError(thrown).message.includes('no gRPC is spoken there');
+  return asError(thrown).message.includes('this port does not serve gRPC');
 }
 
 async function readReadyz({ tls, dialTimeoutMs }: Globals, endpoint: string): Promise<string> {
   const origin = endpoint.includes('://') ? endpoint : `${tls ? 'https' : 'http'}://${endpoint}`;
   const response = await sendRequest(new URL('/readyz', origin), {
-    secureContext: (await sourceOf(tls ?? {}).current()).context,
+    secureContext: (await createTlsSource(tls ?? {}).current()).context,
     rejectUnauthorized: !tls?.insecureSkipVerify,
     signal: AbortSignal.timeout(dialTimeoutMs),
   });

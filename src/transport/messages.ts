@@ -57,7 +57,7 @@ export type RequestHandler = {
  * The response field of each RPC. These are constants, because concatenating strings for each
  * message is much slower.
  */
-const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
+export const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
   requestVote: 'requestVoteReply',
   appendEntries: 'appendEntriesReply',
   installSnapshot: 'installSnapshotReply',

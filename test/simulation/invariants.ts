@@ -5,23 +5,22 @@ import type {
   LogEntry,
   LogIndex,
   MemberId,
+  RequestVoteArgs,
   Term,
 } from '../../src/raft/messages.js';
 import type { Raft } from '../../src/raft/raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import { type InvariantName, InvariantViolation } from './violation.js';
 
-/** What a power cut at this moment would leave of a member's term, vote and log. */
-export interface SyncedLog {
-  readonly hardState: HardState;
-  /** Whether the entry is synced, in the log or in the compacted part before it. */
-  holds(index: LogIndex, term: Term): boolean;
-}
-
-export interface Observed {
+interface Observed {
   readonly id: MemberId;
   readonly name: string;
-  readonly disk: SyncedLog;
+  /** What a power cut at this moment would leave of the member's term, vote and log. */
+  readonly disk: {
+    readonly hardState: HardState;
+    /** Whether the entry is synced, in the log or in the compacted part before it. */
+    holds(index: LogIndex, term: Term): boolean;
+  };
 }
 
 /** A process at the previous check. */
@@ -37,6 +36,7 @@ class Seen {
   readonly entries: LogEntry[] = [];
 }
 
+type Position = Pick<LogEntry, 'index' | 'term'>;
 type Change = { readonly index: LogIndex; readonly configuration: Configuration };
 
 /**
@@ -95,9 +95,7 @@ export class Invariants {
           `applies ${index}@${term} after ${lastApplied + position}`,
         );
       }
-      if (!member.disk.holds(index, term)) {
-        this.#violate('durability', member, `applies ${index} before it is synced`);
-      }
+      this.#requireSynced(member, 'applies', { index, term });
     }
   }
 
@@ -113,18 +111,14 @@ export class Invariants {
 
   onRequest(from: Observed, rpc: RpcName, args: object): void {
     // A candidate that requests votes has voted for itself.
-    if (rpc === 'requestVote') this.#onVote(from, args as Rpcs['requestVote']['args']);
-    if (rpc === 'appendEntries') this.#onAnnounced(from, args as Rpcs['appendEntries']['args']);
-  }
-
-  #onAnnounced(leader: Observed, args: Rpcs['appendEntries']['args']): void {
-    const { term, leaderId, leaderSavedIndex: index } = args;
+    if (rpc === 'requestVote') this.#onVote(from, args as RequestVoteArgs);
+    if (rpc !== 'appendEntries') return;
+    const { term, leaderId, leaderSavedIndex: index } = args as Rpcs['appendEntries']['args'];
     if (index <= (this.#announced.get(term)?.index ?? 0)) return;
     this.#announced.set(term, { leaderId, index });
     // Entries of earlier terms do not count.
-    if (this.#entries.has(`${index}@${term}`) && !leader.disk.holds(index, term)) {
-      this.#violate('durability', leader, `announces ${index}@${term} before it is synced`);
-    }
+    if (this.#entries.has(`${index}@${term}`))
+      this.#requireSynced(from, 'announces', { index, term });
   }
 
   onReply(from: Observed, rpc: RpcName, request: object, response: object): void {
@@ -145,7 +139,12 @@ export class Invariants {
     }
   }
 
-  #onVote(voter: Observed, { term, candidateId, preVote }: Rpcs['requestVote']['args']): void {
+  #requireSynced(member: Observed, action: string, { index, term }: Position): void {
+    if (member.disk.holds(index, term)) return;
+    this.#violate('durability', member, `${action} ${index}@${term} before it is synced`);
+  }
+
+  #onVote(voter: Observed, { term, candidateId, preVote }: RequestVoteArgs): void {
     if (preVote) return;
     const earlier = this.#votes.get(`${voter.id}/${term}`) ?? candidateId;
     if (earlier !== candidateId) {
@@ -162,18 +161,10 @@ export class Invariants {
     }
   }
 
-  #onAcknowledged(
-    member: Observed,
-    { index, term }: Pick<LogEntry, 'index' | 'term'>,
-    leaderTerm: Term,
-  ): void {
-    if (!member.disk.holds(index, term)) {
-      this.#violate('durability', member, `acknowledges ${index}@${term} before it is synced`);
-    }
-    this.#acknowledged.set(
-      `${member.id}/${leaderTerm}`,
-      Math.max(index, this.#acknowledgedBy(member.id, leaderTerm)),
-    );
+  #onAcknowledged(member: Observed, last: Position, leaderTerm: Term): void {
+    this.#requireSynced(member, 'acknowledges', last);
+    const index = Math.max(last.index, this.#acknowledgedBy(member.id, leaderTerm));
+    this.#acknowledged.set(`${member.id}/${leaderTerm}`, index);
   }
 
   #acknowledgedBy(id: MemberId, leaderTerm: Term): LogIndex {
@@ -186,7 +177,7 @@ export class Invariants {
     seen: Seen,
   ): void {
     const ascending = (names: string, ...values: number[]): void => {
-      if (values.some((value, at) => value < (at === 0 ? 0 : values[at - 1]!))) {
+      if (values.some((value, at) => value < (values[at - 1] ?? 0))) {
         this.#violate('index order', member, `has ${names}: ${values.join(', ')}`);
       }
     };
@@ -338,22 +329,21 @@ export class Invariants {
       const isOnBoth = isSynced && commitIndex <= (announced?.index ?? 0);
       return isOnBoth && term === currentTerm && !isChanging && isMajority(configuration, isOfBoth);
     }
-    const hasEntry = (voter: MemberId): boolean =>
-      voter === id ? isSynced : this.#acknowledgedBy(voter, currentTerm) >= commitIndex;
+    const hasEntry = (entry: LogEntry) => (voter: MemberId) =>
+      voter === id
+        ? disk.holds(entry.index, entry.term)
+        : this.#acknowledgedBy(voter, currentTerm) >= entry.index;
     // The same event may have appended the next change of the members.
     const configurations = [log.configuration, seen.configuration ?? log.configuration];
     // But the end of a joint change cannot be the reason why its beginning is committed.
     const begun = log.changesAfter(this.highestCommit).find(({ index }) => index <= commitIndex);
-    if (begun?.configuration?.outgoingVoters) {
-      const hasBegun = (voter: MemberId): boolean =>
-        voter === id
-          ? disk.holds(begun.index, begun.term)
-          : this.#acknowledgedBy(voter, currentTerm) >= begun.index;
-      if (!isMajority(begun.configuration, hasBegun)) return false;
-    }
+    const joint = begun?.configuration;
+    if (joint?.outgoingVoters && !isMajority(joint, hasEntry(begun!))) return false;
     return (
       term === currentTerm &&
-      configurations.some((configuration) => isMajority(configuration, hasEntry))
+      configurations.some((configuration) =>
+        isMajority(configuration, hasEntry(log.at(commitIndex))),
+      )
     );
   }
 
