@@ -97,7 +97,7 @@ const STATUSES: Readonly<
       'raftkv: the backup kept too much compacted history on disk; read it faster, ' +
       'or free disk space',
   },
-  MEMBER_REPAIRING: SERVER_STOPPED,
+  MEMBER_DATA_UNAVAILABLE: SERVER_STOPPED,
   MEMBER_DATA_DAMAGED: SERVER_STOPPED,
   MEMBER_DISK_FULL: SERVER_STOPPED,
   MEMBER_DATA_COPIED: SERVER_STOPPED,

@@ -1,5 +1,5 @@
 /* The restore of a backup into a running cluster, for `raftkv snapshot restore`. */
-import type { Clock } from '../lib/clock.js';
+import { type Clock, every } from '../lib/clock.js';
 import {
   type RestoreRequest,
   RestoreRequest_Step as Step,
@@ -7,7 +7,7 @@ import {
 } from '../rpc/generated/raftkv.status.js';
 import type { Input } from '../rpc/message.js';
 import type { Client } from './client.js';
-import { hasReason } from './errors.js';
+import { ignoreReason } from './errors.js';
 
 /** A multiple of the block size in src/kv/restore.ts, and within every member's receive limit. */
 export const PART_BYTES = 256 * 1024;
@@ -48,34 +48,31 @@ export async function restoreCluster(
     const options = { timeoutMs, isIdempotent: true, waitForReady: true, signal: until };
     return client.call(method, { ...request, id, backup }, options);
   };
-  const ended = new AbortController();
+  let stopRenewing: (() => void) | undefined;
   try {
     await send({ step: Step.BEGIN, sizeBytes, backupTimelineId }, STEP_TIMEOUT_MS, signal);
-    void keepAlive(client, id, clock, ended.signal);
+    // Errors are ignored, because the next step reports a lost lease.
+    stopRenewing = every(
+      clock,
+      RENEWAL_MS,
+      () => void client.leaseKeepAlive(id).catch(() => undefined),
+    );
     await restore.save();
     for (let offset = 0; offset < sizeBytes; offset += PART_BYTES) {
       const data = await restore.read(offset);
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    return await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).then(
-      (response) => response.revision,
-      // Since BEGIN, only the restore could change whether calls need a user.
-      (thrown: Error) => (hasReason(thrown, 'USER_EMPTY') ? null : Promise.reject(thrown)),
+    // Since BEGIN, only the restore could change whether calls need a user.
+    const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
+      ignoreReason('USER_EMPTY'),
     );
+    return response?.revision ?? null;
   } catch (thrown) {
     // If this fails too, the lease expires.
     await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);
     throw thrown;
   } finally {
-    ended.abort();
-  }
-}
-
-/** Renews the restore's lease. Errors are ignored, because the next step reports a lost lease. */
-async function keepAlive(client: Client, id: bigint, clock: Clock, signal: AbortSignal) {
-  while (!signal.aborted) {
-    await client.leaseKeepAlive(id, { signal }).catch(() => undefined);
-    await clock.sleep(RENEWAL_MS, signal);
+    stopRenewing?.();
   }
 }

@@ -42,12 +42,9 @@ export class CoordinationError extends RaftkvError {
   constructor(
     code: CoordinationErrorCode,
     message: string,
-    details: {
-      readonly retryable?: boolean;
-      readonly maybeApplied?: boolean;
-      readonly cause?: unknown;
-      readonly holder?: Holder;
-    } = {},
+    details: Partial<
+      Pick<CoordinationError, 'retryable' | 'maybeApplied' | 'cause' | 'holder'>
+    > = {},
   ) {
     super(message, details.cause === undefined ? undefined : { cause: details.cause });
     this.code = code;
@@ -58,10 +55,8 @@ export class CoordinationError extends RaftkvError {
 }
 
 /** @param maybeApplied whether a write had already been sent */
-export function closed(maybeApplied = false): CoordinationError {
-  return new CoordinationError('COORDINATION_CLOSED', 'the coordinator is closed', {
-    maybeApplied,
-  });
+export function closed(what = 'the coordinator', maybeApplied = false): CoordinationError {
+  return new CoordinationError('COORDINATION_CLOSED', `${what} is closed`, { maybeApplied });
 }
 
 export function timedOut(why: string): CoordinationError {
@@ -72,8 +67,11 @@ export function leaseLost(why: string, cause?: unknown): CoordinationError {
   return new CoordinationError('COORDINATION_LEASE_LOST', why, { retryable: true, cause });
 }
 
-export function hasCode(thrown: unknown, code: CoordinationErrorCode): thrown is CoordinationError {
-  return thrown instanceof CoordinationError && thrown.code === code;
+export function hasCode(
+  thrown: unknown,
+  ...codes: CoordinationErrorCode[]
+): thrown is CoordinationError {
+  return thrown instanceof CoordinationError && codes.includes(thrown.code);
 }
 
 export function badArgument(why: string): CoordinationError {

@@ -10,7 +10,8 @@ export {
   type StandardSchema,
   text,
 } from './codecs.js';
-export type { Coordinator, CoordinatorOptions, NamespaceOptions } from './coordinator.js';
+export type { CoordinatorOptions } from './context.js';
+export type { Coordinator, NamespaceOptions } from './coordinator.js';
 export { CoordinationError, type CoordinationErrorCode } from './errors.js';
 export type { DeleteResult, ListOptions, PutOptions, PutResult, ReadOptions } from './kv.js';
 export type { Lease } from './lease.js';
@@ -18,9 +19,9 @@ export type { AssignedItem, Assignment, AssignOptions } from './recipes/assign.j
 export type { Barrier } from './recipes/barrier.js';
 export type { Counter } from './recipes/counter.js';
 export type { ElectedLeader, LeaderTerm, LeadOptions } from './recipes/election.js';
-export type { Job, JobOptions, JobStatus, TickStatus } from './recipes/job.js';
-export type { Schedule } from './recipes/job-policy.js';
-export type { JobRun } from './recipes/job-run.js';
+export type { Job, JobStatus, TickStatus } from './recipes/job.js';
+export type { JobOptions, Schedule } from './recipes/job-policy.js';
+export type { JobRun } from './recipes/job-runner.js';
 export type {
   Lock,
   LockOptions,
@@ -42,5 +43,6 @@ export type {
   WatchOptions,
 } from './recipes/watch.js';
 export type { Claim } from './recipes/work.js';
+export type { ClusterStatus, MemberInfo } from './status.js';
 export type { Comparison, OperationResult, Transaction, TxnOperation, TxnResult } from './txn.js';
 export type * from './types.js';

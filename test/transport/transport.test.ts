@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import type { Credentials } from '../../src/member/identity/member-identity.js';
+import type { PeerCredentials } from '../../src/member/identity/member-identity.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { MAX_OPEN_BYTES } from '../../src/transport/stream.js';
 import { until } from '../until.js';
@@ -89,7 +89,7 @@ test('rejects a caller of another cluster, one that looks for another member, an
     [
       new TestMember(t, ME),
       5n,
-      'this is member fd422379fda50e48, member 8e9e05c52164694d looks for 5',
+      'member 8e9e05c52164694d wants to reach member 5, but this is member fd422379fda50e48',
     ],
     [new TestMember(t, 6n), PEER, 'member 6 does not belong to this cluster'],
   ] as const;
@@ -147,7 +147,7 @@ test('members exchange their incarnations when a connection opens, and each can 
       new TestMember(t, id, {
         identity: {
           latestIncarnation: () => ({ number: 9, id }),
-          accepts({ fromId, incarnation, knownIncarnation }: Credentials) {
+          accepts({ fromId, incarnation, knownIncarnation }: PeerCredentials) {
             seen.set(id, [fromId, incarnation?.id, knownIncarnation?.id]);
             return id !== refusing;
           },

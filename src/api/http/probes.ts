@@ -54,7 +54,7 @@ export function probes(
   };
   // A member whose data is being replaced is not ready, but must not be restarted.
   const livenessRead: Check = async () => {
-    if (!member.isReplacingData) await localRead((error) => isRefusal(error) || isRepair(error));
+    if (!member.isReplacingData) await localRead((error) => isRefusal(error) || isDataUnavailable(error));
   };
   const nonLearner: Check = async () => {
     if (!member.membership.servesClients) throw new Error('not supported for learner');
@@ -74,7 +74,7 @@ export function probes(
 
   // Reads may work while the disks of a majority hang, because heartbeats confirm them.
   const commit: Check = async () => {
-    const health = await member.recentHealth();
+    const health = await member.reporter.recentHealth();
     if (health && health.tolerance < 0) {
       throw new Error('a majority of the voters cannot store entries');
     }
@@ -120,7 +120,7 @@ export function probes(
 
 /** Whether this member can be stopped now, for example for a restart, without losing the quorum. */
 async function canStop(member: MemberApi): Promise<PageContent> {
-  const { serves, summary, findings } = judge(await member.describeMembers('recent'));
+  const { serves, summary, findings } = judge(await member.reporter.describeMembers('recent'));
   if (!serves) return { status: 503, text: `${summary.message}\n` };
   const needed = withCode(findings, 'VOTERS_NEEDED');
   if (!needed?.memberIds.includes(member.memberId)) return { status: 200, text: 'ok\n' };
@@ -146,8 +146,8 @@ function isRefusal(error: unknown): boolean {
   );
 }
 
-function isRepair(error: unknown): boolean {
-  return error instanceof MemberError && error.code === 'MEMBER_REPAIRING';
+function isDataUnavailable(error: unknown): boolean {
+  return error instanceof MemberError && error.code === 'MEMBER_DATA_UNAVAILABLE';
 }
 
 /** Returns one probe that runs all `checks`, and one probe for each single check. */

@@ -4,15 +4,14 @@ import { MemoryBudget } from '../../admission/memory-budget.js';
 import { SERVER_STOPPED, statusOf } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
-import { every, TICK_MS, TickClock } from '../../lib/clock.js';
+import { type Clock, every, TICK_MS, TickClock } from '../../lib/clock.js';
 import { Condition } from '../../lib/condition.js';
-import { asError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { CLOSING_WAIT_MS, DRAIN_WAIT_MS } from '../../lib/limits.js';
 import type { Logger } from '../../lib/logger.js';
+import type { MembershipChange } from '../../member/environment.js';
 import { MemberError } from '../../member/errors.js';
 import type { Member } from '../../member/member.js';
-import type { MembershipChange } from '../../member/membership/change-reporter.js';
 import type { ServiceTable, UnaryHandler } from '../../rpc/handlers.js';
 import type { Server } from '../../server/server.js';
 import { packError } from '../errors.js';
@@ -24,16 +23,16 @@ import {
   STATE_INTERVAL_MS,
   TRANSFER_LEADERSHIP,
 } from '../protocol.js';
-import { StateReader } from './member-state.js';
-import { Session } from './session.js';
+import type { NodeStatus } from '../status.js';
+import { NodeSession } from './session.js';
 
 /** Serves the nodes of one member, in this process and in others. */
 export class NodeServer {
   readonly #clock = new TickClock();
-  readonly #sessions = new Set<Session>();
+  readonly #sessions = new Set<NodeSession>();
   readonly #phaseChanged = new Condition();
   readonly #stopRepeating: () => void;
-  #reader: StateReader | null = null;
+  #readState: (() => MemberState) | undefined;
   #services: LocalServices | null = null;
   #budget = new MemoryBudget();
   #state: MemberState | null = null;
@@ -51,11 +50,11 @@ export class NodeServer {
   }
 
   accept(socket: Socket): void {
-    const session: Session = new Session(socket, {
+    const session: NodeSession = new NodeSession(socket, {
       clock: this.#clock,
       services: () => this.#services as LocalServices,
       budget: () => this.#budget,
-      whyNoLeader: () => this.#reader?.whyNoLeader(),
+      whyNoLeader: () => this.#state?.whyNoLeader,
       onPhase: () => {
         if (session.phase === 'closed') this.#sessions.delete(session);
         this.#phaseChanged.notifyAll();
@@ -74,20 +73,16 @@ export class NodeServer {
   serve(server: Server): void {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
-    const reader = new StateReader(server, name, this.#clock);
     const tables = [...server.tables, this.#nodeService(server)];
     // Watches and renewals of the former member continue with the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
-    this.#reader = reader;
+    this.#readState = stateReader(server, name, this.#clock);
     this.#budget = server.budget;
     this.#services = new LocalServices(tables, maxRequestBytes, this.logger);
     this.#publish();
     void this.#publishAfterEach(member, () => member.consensus.leadershipChange());
     void this.#publishAfterEach(member, () => this.#clock.sleep(TICK_MS));
-    void server.ready.then(() => {
-      reader.onReady();
-      this.#publish();
-    });
+    void server.ready.then(() => this.#publish());
   }
 
   /** Publishes the state first, so that event listeners already see the change in `status()`. */
@@ -107,7 +102,7 @@ export class NodeServer {
     // reads the sockets between two turns.
     await nextTurn();
     await nextTurn();
-    await Promise.all(Array.from(this.#sessions, (session) => session.untilRead()));
+    await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
     await this.#untilAll(({ phase }) => phase !== 'closing', CLOSING_WAIT_MS);
     return [...this.#sessions].some((session) => session.canTakeOver);
   }
@@ -131,7 +126,7 @@ export class NodeServer {
   close(): void {
     this.#stopRepeating();
     this.#isStopping = true;
-    for (const session of this.#sessions) session.close();
+    for (const session of this.#sessions) session.frames.close();
   }
 
   async #publishAfterEach(member: Member, event: () => Promise<unknown>): Promise<void> {
@@ -143,45 +138,39 @@ export class NodeServer {
 
   /** Sends only changes, so that an idle member seldom wakes up its applications. */
   #publish(): void {
-    if (this.#reader === null || this.#isStopping) return;
-    const state = this.#reader.read();
+    if (this.#readState === undefined || this.#isStopping) return;
+    const state = this.#readState();
     if (JSON.stringify(state) === JSON.stringify(this.#state)) return;
     this.#state = state;
     this.#sendState(this.#sessions);
   }
 
-  #sendState(sessions: Iterable<Session>): void {
+  #sendState(sessions: Iterable<NodeSession>): void {
     if (this.#state === null || this.#isStopping) return;
     for (const session of sessions) session.sendState(this.#state);
   }
 
-  async #untilAll(isDone: (session: Session) => boolean, timeoutMs: number): Promise<void> {
-    const done = new AbortController();
-    const late = this.#clock.sleep(timeoutMs, done.signal).then(() => done.abort(null));
-    while (!done.signal.aborted && ![...this.#sessions].every(isDone)) {
-      await Promise.race([this.#phaseChanged.wait(), late]);
-    }
-    done.abort(null);
+  #untilAll(isDone: (session: NodeSession) => boolean, timeoutMs: number): Promise<void> {
+    const areAllDone = () => [...this.#sessions].every(isDone);
+    return this.#phaseChanged.waitUntil(areAllDone, this.#clock, timeoutMs);
   }
 
   #nodeService({ member, metrics }: Server): ServiceTable {
-    const transfer: UnaryHandler = (request, _call, reply) => {
-      void transferLeadership(member, request.toString())
-        .then(() => null, packError)
-        .then((outcome) => {
-          this.#publish();
-          reply(null, Buffer.from(JSON.stringify(outcome)));
-        });
-    };
-    const readMetrics: UnaryHandler = (_request, _call, reply) => {
-      metrics().then(
-        (text) => reply(null, Buffer.from(text)),
-        (thrown: unknown) => reply(statusOf(asError(thrown), this.logger)),
-      );
-    };
+    const toHandler =
+      (answer: (request: string) => Promise<string>): UnaryHandler =>
+      (request, _call, reply) =>
+        void answer(request.toString()).then(
+          (text) => reply(null, Buffer.from(text)),
+          (error: Error) => reply(statusOf(error, this.logger)),
+        );
+    const transfer = toHandler(async (target) => {
+      const failure = await transferLeadership(member, target).then(() => null, packError);
+      this.#publish();
+      return JSON.stringify(failure);
+    });
     const unary = new Map([
       [TRANSFER_LEADERSHIP, transfer],
-      [METRICS, readMetrics],
+      [METRICS, toHandler(metrics)],
     ]);
     return { unary, streams: new Map() };
   }
@@ -189,14 +178,87 @@ export class NodeServer {
 
 /** @param target an id or a name. If empty, selects the member with the most complete log */
 async function transferLeadership(member: Member, target: string): Promise<void> {
-  if (target === '') return member.transferLeadership();
+  if (target === '') return member.membership.transferLeadership();
   const record = member
     .members()
     .find(({ id, name }) => name === target || formatPaddedId(id) === target);
-  if (record !== undefined || !member.isLeader) return member.transferLeadership(record?.id ?? 0n);
+  if (record !== undefined || !member.isLeader) {
+    return member.membership.transferLeadership(record?.id ?? 0n);
+  }
   const names = member.members().map(({ name, id }) => name || formatPaddedId(id));
   throw new MemberError(
     'MEMBER_BAD_TRANSFEREE',
-    `there is no member ${target}; there are ${names.join(', ')}`,
+    `there is no member ${target}; the members are ${names.join(', ')}`,
   );
+}
+
+/**
+ * Returns a function that describes a running member for its nodes. Call it on every leader change,
+ * because it records when the leader was lost.
+ */
+function stateReader(server: Server, name: string, clock: Clock): () => MemberState {
+  let leaderlessSince: number | null = null;
+  let isReady = false;
+  void server.ready.then(() => (isReady = true));
+  return () => {
+    const status = readStatus(server.member, name);
+    const now = clock.now();
+    leaderlessSince = status.leader === null ? (leaderlessSince ?? now) : null;
+    return {
+      status,
+      clientUrls: server.clientUrls,
+      isReady: isReady && !status.isStopped,
+      whyNoLeader:
+        leaderlessSince === null
+          ? null
+          : explainNoLeader(server, status.term, now - leaderlessSince),
+    };
+  };
+}
+
+/**
+ * For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not
+ * answer`.
+ */
+function explainNoLeader({ member, reaches }: Server, term: number, forMs: number): string {
+  const peers = member
+    .members()
+    .filter(({ id }) => id !== member.memberId)
+    .map(({ id, peerURLs }) => `${peerURLs.join()} ${reaches(id) ? 'answers' : 'does not answer'}`);
+  const why = peers.join('; ') || 'this member is alone, and will lead after its election timeout';
+  return `none known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
+}
+
+function readStatus(member: Member, name: string): NodeStatus {
+  const {
+    memberId,
+    clusterId,
+    leaderId,
+    role,
+    term,
+    revision,
+    commitIndex,
+    lastApplied,
+    dbSizeBytes,
+  } = member.status();
+  return {
+    id: formatPaddedId(memberId),
+    name,
+    clusterId: formatPaddedId(clusterId),
+    role,
+    term,
+    isStopped: member.isStopped,
+    leader: leaderId === null ? null : formatPaddedId(leaderId),
+    revision,
+    commitIndex,
+    appliedIndex: lastApplied,
+    dbSizeBytes,
+    members: member.members().map(({ id, name, isLearner, peerURLs, clientURLs }) => ({
+      id: formatPaddedId(id),
+      name,
+      isLearner,
+      peerUrls: peerURLs,
+      clientUrls: clientURLs,
+    })),
+  };
 }

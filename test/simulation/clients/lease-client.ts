@@ -1,6 +1,5 @@
 import { KvError } from '../../../src/kv/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { PutRequest } from '../../../src/rpc/generated/etcdserverpb.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { Simulation } from '../simulation.js';
 import { assertInvariant } from '../violation.js';
@@ -25,35 +24,34 @@ async function useLease(sim: Simulation, random: SeededRandom, id: bigint): Prom
     assertInvariant(
       !oracle.model.leases.has(id),
       'leases',
-      () => `a member denies lease ${id}, which exists`,
+      `a member denies lease ${id}, which exists`,
     );
   const renew = async (member: Member): Promise<void> => {
     const receivedMs = scheduler.nowMs;
-    const { ttlSeconds } = await member.leaseKeepAlive(id);
+    const { ttlSeconds } = await member.leases.keepAlive(id);
     sim.count('answered: renewal');
     if (ttlSeconds > 0) oracle.onRenewed(id, receivedMs);
     else assertGone();
   };
   const query = async (member: Member): Promise<void> => {
-    const { ttlSeconds, grantedTtlSeconds } = await member.leaseTimeToLive(id, true);
+    const { ttlSeconds, grantedTtlSeconds } = await member.leases.timeToLive(id, true);
     if (ttlSeconds === -1) assertGone();
     // A new leader extends leases by an election timeout.
     assertInvariant(
       ttlSeconds <= grantedTtlSeconds + 1,
       'leases',
-      () => `lease ${id} has ${ttlSeconds} s left`,
+      `lease ${id} has ${ttlSeconds} s left`,
     );
   };
-  const attach = (member: Member) =>
-    oracle.write(member, 'put', PutRequest.encode({ key: `l${random.below(6)}`, lease: id }));
+  const attach = (member: Member) => oracle.put(member, { key: `l${random.below(6)}`, lease: id });
   const revoke = async (member: Member): Promise<void> => {
-    await member.leaseRevoke(id).catch((error: unknown) => {
+    await member.leases.revoke(id).catch((error: unknown) => {
       if (!(error instanceof KvError)) throw error;
     });
     assertGone();
   };
 
-  const granted = await ask((member) => member.leaseGrant(random.between(1, 3), id));
+  const granted = await ask((member) => member.leases.grant(random.between(1, 3), id));
   if (granted === null) return;
   // A part of the TTL. After long pauses, renewals find checkpoints.
   const maxPause = random.pick([0.3, 0.3, 0.8]);

@@ -13,7 +13,7 @@ const POLL_MS = 100;
  * gone. Compares all events with the model.
  */
 export class Watcher {
-  #request: WatchRequest;
+  #request;
   /** All events before this revision have arrived. 0: a watch from now on that has not begun. */
   #next = 0;
   #state: 'reading' | 'slow' | 'ended' | 'compacted' = 'ended';
@@ -143,12 +143,10 @@ export class Watcher {
 
   #expected(through: number) {
     const { key: first, rangeEnd, noPut, noDelete } = this.#request;
-    return Array.from({ length: through + 1 - this.#next }, (_, offset) => this.#next + offset)
-      .flatMap((revision) =>
-        this.sim.oracle.model.eventsAt(revision).map((change) => ({ ...change, revision })),
-      )
+    return this.sim.oracle.model
+      .eventsBetween(this.#next, through)
       .filter(({ key }) => key === first || (key > first && key < rangeEnd))
-      .filter(({ event }) => (event['type'] === 'DELETE' ? !noDelete : !noPut));
+      .filter(({ event }) => (event.type === 'DELETE' ? !noDelete : !noPut));
   }
 
   #violate(text: string): void {

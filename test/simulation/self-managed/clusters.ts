@@ -1,19 +1,74 @@
 import { FIRST_ENTRY } from '../../../src/backup/format/reader.js';
 import type { NewIdentity } from '../../../src/lifecycle/decision.js';
-import { Member } from '../../../src/member/member.js';
-import type { Configuration } from '../../../src/raft/messages.js';
+import type { Member } from '../../../src/member/member.js';
+import type { Configuration, LogEntry } from '../../../src/raft/messages.js';
 import { Invariants, isMajority } from '../invariants.js';
 import { Oracle } from '../oracle.js';
-import { raftOf } from '../raft-of.js';
+import { beforeApply, raftOf } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { checkChange } from './changes.js';
-import { writeAfterElection } from './clients.js';
-import type { MemberProcess } from './member-process.js';
+import { writeAndRead } from './clients.js';
+import { Machine } from '../../../src/testing/simulation/scheduler.js';
+import { DurableLog } from '../durable-log.js';
+import { Condition } from './conditions.js';
+import type { Connections } from './connections.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
 /** What discovery has shown to a replica: the others, each with the member that it had then. */
 type Sight = ReadonlyMap<Replica, MemberProcess | null>;
+
+/**
+ * One member id, over all its incarnations. A replica runs several of them, one after the other.
+ * For the scheduler and the network each is a machine, which crashes and pauses with its replica.
+ */
+export class MemberProcess extends Machine {
+  readonly disk = new DurableLog(() => this.replica.volume.files);
+  /** Null until it has read its disk, and after its end. */
+  member: Member | null = null;
+  /** It is faulty while it is down or paused. */
+  readonly condition: Condition;
+  /** Its latest process was asked to stop. */
+  isStopping = false;
+  /** It has stopped, and knows that the cluster does not need its data. */
+  hasLeft = false;
+  /** It cannot start any more. */
+  isDamaged = false;
+  /** What its disk held before its last repair: the revision, and the entries after it. */
+  beforeRepair: { readonly revision: number; readonly entries: readonly LogEntry[] } | null = null;
+  /** An operator has asked for a repair, which has not begun yet. */
+  isRepairDue = false;
+  /** Null while it is down. */
+  connections: Connections | null = null;
+
+  constructor(
+    private readonly world: World,
+    readonly replica: Replica,
+    readonly id: bigint,
+    /** A repair changes it. */
+    public cluster: Cluster,
+  ) {
+    super(replica.index, `${replica.name}/${id.toString(16).slice(0, 4)}`);
+    this.condition = new Condition(world.scheduler);
+    this.condition.set(true);
+  }
+
+  /** It was asked to stop, and its data end with it. */
+  get isLeaving(): boolean {
+    return this.isStopping && this.world.profile.isTemporary;
+  }
+
+  override start(): void {
+    super.start();
+    this.condition.set(false);
+    this.isStopping = false;
+  }
+
+  override crash(): void {
+    super.crash();
+    this.condition.set(true);
+  }
+}
 
 /** A cluster that a replica has bootstrapped. Until it commits an entry, it is only an attempt. */
 export class Cluster {
@@ -55,7 +110,7 @@ export class Cluster {
   /** Also a parent that was only cut off, and has gone on, must stay below the first revision. */
   checkRaise(): void {
     const used = this.parent?.oracle.model.revision ?? 0;
-    const text = () => `a repair begins at revision ${this.firstRevision}, after ${used}`;
+    const text = `a repair begins at revision ${this.firstRevision}, after ${used}`;
     assertInvariant(this.firstRevision > used, 'rising revisions', text);
   }
 
@@ -115,7 +170,7 @@ export class Clusters {
     this.#all.set(identity.clusterId, cluster);
     if (identity.initialMembers.length > 0 && this.world.checksConsensus) {
       const hasSeenOther = [...replica.seenClusters].some((id) => id !== identity.clusterId);
-      const text = () => `${replica.name} bootstraps a cluster, although it has seen another one`;
+      const text = `${replica.name} bootstraps a cluster, although it has seen another one`;
       const isAllowed = !hasSeenOther || this.established.includes(cluster);
       this.world.guard(() => assertInvariant(isAllowed, 'one cluster', text));
       cluster.initialMembers.set(replica, this.#sights.get(replica) ?? new Map());
@@ -127,15 +182,12 @@ export class Clusters {
   observe(process: MemberProcess, member: Member): void {
     if (member.clusterId !== process.cluster.id) this.#onRepaired(process, member);
     const { invariants, oracle } = process.cluster;
-    const { applier } = Member.inspect(member);
-    const apply = applier.apply.bind(applier);
-    applier.apply = (entries) => {
+    beforeApply(member, (lastApplied, entries) =>
       this.world.guard(() => {
-        invariants.onApply(process, raftOf(member), applier.lastApplied, entries);
+        invariants.onApply(process, raftOf(member), lastApplied, entries);
         oracle.apply(entries);
-      });
-      return apply(entries);
-    };
+      }),
+    );
   }
 
   #onRepaired(process: MemberProcess, member: Member): void {
@@ -164,7 +216,8 @@ export class Clusters {
     }
     if (cluster.elections < leaders.size) {
       cluster.elections = leaders.size;
-      void writeAfterElection(this.world, process.replica);
+      // Others may still follow the former leader.
+      void writeAndRead(this.world, process.replica, () => this.world.replicas);
     }
     if (highestCommit <= cluster.firstIndex || this.established.includes(cluster)) return;
     for (const earlier of this.established) this.#checkBootstrap(cluster, earlier);
@@ -189,15 +242,14 @@ export class Clusters {
         assertInvariant(
           !wasMember && !(isRival && isStillMember && !earlier.initialMembers.has(replica)),
           'one cluster',
-          () =>
-            `${replica.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
+          `${replica.name} has bootstrapped a cluster, although it has discovered ${other.name}`,
         );
       }
     }
     assertInvariant(
       remaining.length > 0 || cluster.firstRevision > earlier.oracle.model.revision,
       'rising revisions',
-      () => `a new cluster begins at revision ${cluster.firstRevision}`,
+      `a new cluster begins at revision ${cluster.firstRevision}`,
     );
   }
 }

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { override } from '../override.js';
+import { override } from '../inspect.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
 import { type Mistake, runMistakesSeed } from './run-mistakes.js';
 import { mutateDiscovery, type WorldOptions } from './world.js';
@@ -45,7 +45,7 @@ test('the simulator detects clones that look for a cluster among their former pe
   assertDetected('separate environments', 'clone for staging', {
     mutatePorts: mutateDiscovery(({ discover }, replica) => ({
       async discover() {
-        const listed = replica.process?.member?.peersAndSelf() ?? [];
+        const listed = replica.process?.member?.knownMembers.list() ?? [];
         return [...(await discover()), ...listed.flatMap(({ peerURLs }) => peerURLs)];
       },
     })),

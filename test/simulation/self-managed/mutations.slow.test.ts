@@ -3,8 +3,7 @@ import { test } from 'node:test';
 import { SEEN_CLUSTER_FILE } from '../../../src/lifecycle/set-aside.js';
 import type { Discovery } from '../../../src/lifecycle/survey.js';
 import { Member } from '../../../src/member/member.js';
-import { override } from '../override.js';
-import { raftOf } from '../raft-of.js';
+import { override, raftOf } from '../inspect.js';
 import { type InvariantName, InvariantViolation } from '../violation.js';
 import { setVoters } from './faults.js';
 import { calm, type Profile } from './profile.js';
@@ -58,7 +57,7 @@ const mutations: readonly Mutation[] = [
     name: 'a voter that stops without a hand-over',
     violates: 'live majority',
     profile: { replicas: 5, deploys: ['blue and green'] },
-    mutate: (member) => (member.handOver = async () => undefined),
+    mutate: (member) => (member.selfManagement.handOver = async () => undefined),
   },
   {
     name: 'a leader that takes silent members for alive',
@@ -177,9 +176,9 @@ test('the simulator detects a leader that gives votes to learners whose disks ha
   const growTo5 = async (options: Partial<WorldOptions>): Promise<void> => {
     const world = new World({ ...options, seed: 1, profile: calm });
     const replicas = world.add(5);
-    await world.until('readiness', () => replicas.every(({ isReady }) => isReady));
+    await world.untilReady();
     await world.pass(1_000);
-    const learners = replicas.filter(({ serving }) => serving?.membership.isLearner);
+    const learners = replicas.filter(({ serving }) => serving?.status().isLearner);
     for (const { diskHang } of learners) diskHang.set(true);
     await world.pass(1_000);
     setVoters(world, world.leader!, 5);

@@ -1,0 +1,168 @@
+import { changedMembers, isVoter, type MemberChange } from '../../kv/members.js';
+import { hasQuorum, type RaftNode } from '../../raft/node.js';
+import { isOutdated } from '../command-version.js';
+import type { MemberContext } from '../context.js';
+import type { ReconfigurationQueue } from '../membership/reconfiguration.js';
+import { currentVoterSettings } from './voter-count.js';
+import {
+  isChangeDue,
+  isStopping,
+  movedVotes,
+  type ObservedMember,
+  removalReason,
+  wantedVoters,
+} from './wanted-voters.js';
+
+/** How often the autopilot checks whether a change can proceed, in ms. */
+const BUSY_POLL_MS = 10;
+
+/**
+ * On the leader of a self-managed cluster: watches the members, gives the votes to those that
+ * `wantedVoters` names, and removes learners that are gone.
+ *
+ * Invariant: it decides only when all earlier changes are applied, and only on what it has seen in
+ * this term. It decides and appends a change in the same turn of the event loop.
+ */
+export class Autopilot {
+  /** Identifies the changes of the autopilot, as the boot id of proposals does. */
+  readonly #bootId: number;
+  #sequence = 0;
+  #term = 0;
+  /**
+   * The clock reading (ms) since which this leader has watched the members without interruption.
+   */
+  #watchingSince = 0;
+  #watchedAt = -Infinity;
+  /** The empty entry that was appended when the change with this description became due. */
+  #probe: { readonly change: string; readonly index: number } | null = null;
+
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'appendEmptyEntry'>,
+    private readonly queue: ReconfigurationQueue,
+  ) {
+    this.#bootId = context.random.below(2 ** 48 - 1);
+  }
+
+  /** Whether this member leads, and a learner may get a vote soon. */
+  get hasVacancy(): boolean {
+    const { consensus } = this.context;
+    if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
+    // A learner that makes progress is about to be healthy.
+    const members = this.#observe().map((member) =>
+      member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
+    );
+    return wantedVoters(members, currentVoterSettings(this.context)).some((one) => one.isLearner);
+  }
+
+  /** Whether votes are about to move. Call this only on the leader. */
+  get isMovingVotes(): boolean {
+    return this.#dueVoters(this.#observe()) !== null;
+  }
+
+  async run(): Promise<void> {
+    const { consensus, clock, heartbeatIntervalMs } = this.context;
+    while (!consensus.isStopped) {
+      const isBusy = consensus.isLeader && this.#step();
+      await clock.sleep(isBusy ? BUSY_POLL_MS : heartbeatIntervalMs);
+    }
+  }
+
+  /** @returns whether a change is in progress */
+  #step(): boolean {
+    const members = this.#observe();
+    if (!this.queue.canAppend) return true;
+    const wanted = this.#dueVoters(members);
+    if (wanted) {
+      if (this.#haveProvedHealth(wanted)) {
+        const voters = wanted.map(({ id }) => id);
+        this.#append({ kind: 'moveVotes', voters, reason: explainMove(wanted, members) });
+      }
+      return true;
+    }
+    this.#probe = null;
+    for (const member of members) {
+      const reason = removalReason(member, members);
+      if (reason === null) continue;
+      this.#append({ kind: 'remove', id: member.id, reason });
+      return true;
+    }
+    return false;
+  }
+
+  #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
+    const { clock, electionTimeoutMs } = this.context;
+    // A 0.3.0 member that becomes leader later would send the joint change to an outdated member,
+    // which cannot read it.
+    if (members.some(isOutdated)) return null;
+    const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
+    if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
+    const wanted = wantedVoters(members, currentVoterSettings(this.context));
+    return isChangeDue(members, wanted) ? wanted : null;
+  }
+
+  /**
+   * Whether a majority of the present voters, and all of `wanted` that look healthy, have stored an
+   * entry since the change became due. A member that does not store it soon stops counting as
+   * healthy.
+   */
+  #haveProvedHealth(wanted: readonly ObservedMember[]): boolean {
+    const { consensus } = this.context;
+    const { term, log, configuration } = consensus;
+    const change = [term, log.configurationIndex, ...wanted.map(({ id }) => id)].join();
+    if (this.#probe?.change !== change) {
+      this.#probe = { change, index: this.node.appendEmptyEntry() ?? Infinity };
+    }
+    const { index } = this.#probe;
+    const hasStored = (id: bigint) => consensus.healthOf(id).storedIndex >= index;
+    return (
+      hasQuorum(configuration, hasStored) &&
+      wanted.every(({ id, isHealthy }) => !isHealthy || hasStored(id))
+    );
+  }
+
+  #append(change: MemberChange): void {
+    this.queue.append({ bootId: this.#bootId, sequence: ++this.#sequence, change });
+  }
+
+  #observe(): ObservedMember[] {
+    const { memberId, clock, consensus, electionTimeoutMs, members } = this.context;
+    const now = clock.now();
+    // If this process was suspended, the other members only appear silent, so start watching again.
+    if (this.#term !== consensus.term || now - this.#watchedAt > 2 * electionTimeoutMs) {
+      this.#term = consensus.term;
+      this.#watchingSince = now;
+    }
+    this.#watchedAt = now;
+    const timeouts = (ms: number) => Math.min(ms, now - this.#watchingSince) / electionTimeoutMs;
+    // A member whose stop announcement is still queued must not be promoted.
+    const stops = this.queue.waitingChanges.filter(
+      (change) => change.kind === 'announce' && change.management?.isStopping,
+    );
+    return stops.reduce(changedMembers, [...members()]).map((member) => {
+      const { id, isLearner, incarnation } = member;
+      const health = consensus.healthOf(id);
+      const canVote = incarnation !== undefined && !consensus.followers.get(id)?.needsSnapshot;
+      return {
+        ...member,
+        isLeader: id === memberId,
+        isHealthy: health.isHealthy && (canVote || !isLearner),
+        unhealthyFor: timeouts(Math.max(health.stalledMs, health.behindMs)),
+        stalledFor: timeouts(health.stalledMs),
+        silentFor: timeouts(health.silentMs),
+      };
+    });
+  }
+}
+
+function explainMove(
+  wanted: readonly ObservedMember[],
+  members: readonly ObservedMember[],
+): string {
+  const demoted = movedVotes(members, wanted).filter(isVoter);
+  if (demoted.some(isStopping)) return 'a voter stops';
+  if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
+  const { length } = members.filter(isVoter);
+  if (length !== wanted.length) return `the cluster has ${length} of ${wanted.length} voters`;
+  return 'the voters are spread over more zones or hosts';
+}

@@ -1,0 +1,186 @@
+import type { MemberRecord } from '../../kv/members.js';
+import { MAX_HAND_OVER_MS } from '../../lib/limits.js';
+import { hasQuorum, hasVote, type RaftNode } from '../../raft/node.js';
+import type { Transport } from '../../raft/ports.js';
+import type { Management } from '../../rpc/generated/raftkv.store.js';
+import type { MemberContext } from '../context.js';
+import { type Membership, transferToBest } from '../membership/membership.js';
+import type { SelfManagementOptions } from '../options.js';
+import type { StatusReporter } from '../status/cluster-status.js';
+import { currentVoterSettings } from './voter-count.js';
+import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
+
+/**
+ * A member with a persistent directory stops without a hand-over when the leader has changed
+ * nothing for this many election timeouts. Other members keep waiting, because their vote and their
+ * data are lost when they stop.
+ */
+const HAND_OVER_TIMEOUTS = 5;
+/** How often a member checks whether it has handed over, in ms. */
+const HAND_OVER_POLL_MS = 20;
+
+/**
+ * What each member does for a self-managed cluster. It announces in the member list that the
+ * autopilot may manage it, and later that it stops. It changes no vote itself, but waits for the
+ * leader's autopilot.
+ *
+ * Invariant: an announcement is a membership change, so the leader orders it with all others. A
+ * learner that has applied the announcement of its stop will not get a vote.
+ */
+export class SelfManagement {
+  /** See `MemberApi.isAwaitingVote`. */
+  isAwaitingVote: boolean;
+  /** Whether `handOver` has ended and confirmed that the cluster does not need this member. */
+  hasLeft = false;
+  #handedOver: Promise<void> | null = null;
+  #isStopping = false;
+  #staysMember = false;
+  #isAnnouncing = false;
+
+  constructor(
+    private readonly context: MemberContext,
+    private readonly node: Pick<RaftNode, 'transferLeadership'>,
+    private readonly transport: Transport,
+    private readonly membership: Membership,
+    private readonly reporter: Pick<StatusReporter, 'ask'>,
+  ) {
+    this.isAwaitingVote = context.selfManagement !== undefined;
+  }
+
+  /**
+   * Keeps the announcement up to date. Call this when the member has caught up. A member that is
+   * managed manually only withdraws the announcement of an earlier incarnation.
+   */
+  async run(): Promise<void> {
+    const { selfManagement, clock, consensus, heartbeatIntervalMs } = this.context;
+    while (!consensus.isStopped && (selfManagement || this.#own?.management)) {
+      await this.#announce();
+      if (this.isAwaitingVote) this.isAwaitingVote = await this.#mayGetVote();
+      await clock.sleep(heartbeatIntervalMs);
+    }
+  }
+
+  /**
+   * Call this before `Member.stop`. Transfers the leadership and, in a self-managed cluster, also
+   * gives up the vote. The member keeps serving during and after the hand-over. With
+   * `leavesOnStop`, the leader removes it when it has stopped. Never rejects, and gives up after
+   * MAX_HAND_OVER_MS. Later calls wait for the first.
+   *
+   * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
+   *   member still gives up its vote, but the leader keeps it as a learner
+   */
+  handOver(staysMember = false): Promise<void> {
+    return (this.#handedOver ??= this.#handOver(staysMember));
+  }
+
+  async #handOver(staysMember: boolean): Promise<void> {
+    const { selfManagement, kv } = this.context;
+    this.#isStopping = true;
+    this.#staysMember = staysMember;
+    if (selfManagement && this.#own) await this.#waitForAutopilot(selfManagement);
+    const isStaying = (voter: bigint) => !kv().member(voter)?.management?.isStopping;
+    await transferToBest(this.context, this.node, isStaying);
+  }
+
+  get #own(): MemberRecord | undefined {
+    return this.context.kv().member(this.context.memberId);
+  }
+
+  get #announcement(): Management | undefined {
+    const { selfManagement } = this.context;
+    if (selfManagement === undefined) return undefined;
+    // The process that should restart this member may end too, so the member may stay in the
+    // cluster only as a learner.
+    const isKept = this.#staysMember && this.#own?.isLearner === true;
+    return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
+  }
+
+  get #isAnnounced(): boolean {
+    const [known, wanted] = [this.#own?.management, this.#announcement];
+    const isSame =
+      known?.isTemporary === wanted?.isTemporary && known?.isStopping === wanted?.isStopping;
+    return isSame && !this.#isAnnouncing;
+  }
+
+  /** Never rejects. The caller repeats it. */
+  async #announce(): Promise<void> {
+    if (this.#isAnnouncing || this.#isAnnounced || !this.#own) return;
+    const { memberId: id, logger } = this.context;
+    this.#isAnnouncing = true;
+    try {
+      await this.membership.change({ kind: 'announce', id, management: this.#announcement });
+    } catch (err) {
+      logger.debug({ err }, 'announcement failed, trying again');
+    } finally {
+      this.#isAnnouncing = false;
+    }
+  }
+
+  /** Whether this member is still waiting to be promoted. Also true while the answer is unknown. */
+  async #mayGetVote(): Promise<boolean> {
+    const { consensus } = this.context;
+    if (!this.#own) return false;
+    if (!this.#isAnnounced) return true;
+    if (!this.#own.isLearner) return false;
+    const leader =
+      consensus.leaderId === null ? undefined : await this.reporter.ask(consensus.leaderId);
+    return leader?.role !== 'leader' || leader.hasVacancy;
+  }
+
+  /**
+   * Voters that stop too early cost the cluster its majority, perhaps permanently. So the member
+   * keeps waiting while there is no leader, unless the processes of too many voters have ended.
+   */
+  async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
+    const { clock, consensus, electionTimeoutMs, logger } = this.context;
+    const deadline = clock.now() + MAX_HAND_OVER_MS;
+    const timeoutMs = leavesOnStop ? Infinity : HAND_OVER_TIMEOUTS * electionTimeoutMs;
+    let configurationIndex = 0;
+    let unchangedSince = clock.now();
+    while (!consensus.isStopped && !this.#hasHandedOver()) {
+      const now = clock.now();
+      const hasLeader = consensus.hasActiveLeader();
+      if (!hasLeader || consensus.log.configurationIndex !== configurationIndex) {
+        configurationIndex = consensus.log.configurationIndex;
+        unchangedSince = now;
+      }
+      const isLate = now >= Math.min(deadline, unchangedSince + timeoutMs);
+      if (isLate || (!hasLeader && (await this.#isMajorityDown()))) {
+        const reason = hasLeader ? 'no member took over in time' : 'there is no leader';
+        logger.warn({ reason }, 'stopping without a complete hand-over');
+        return;
+      }
+      void this.#announce();
+      await clock.sleep(HAND_OVER_POLL_MS);
+    }
+    const isOut = !consensus.isStopped && !consensus.isVoter;
+    this.hasLeft = isOut && leavesOnStop && !this.#staysMember;
+  }
+
+  async #isMajorityDown(): Promise<boolean> {
+    const { consensus } = this.context;
+    const { configuration, otherVoters } = consensus;
+    const areDown = await Promise.all(otherVoters.map((id) => this.transport.isDown(id)));
+    return !hasQuorum(configuration, (id) => areDown[otherVoters.indexOf(id)] !== true);
+  }
+
+  /**
+   * A voter stays while the autopilot may still move a vote, even another member's vote, because
+   * each change needs a majority. Only the leader knows who is healthy, so this assumes that all
+   * are.
+   */
+  #hasHandedOver(): boolean {
+    const { consensus, members, memberId, lastApplied } = this.context;
+    const { log, commitIndex, leaderId, isVoter, configuration } = consensus;
+    if (this.#own === undefined) return true;
+    if (!this.#isAnnounced || leaderId === null) return false;
+    // Its vote counts until the end of the joint change is committed.
+    if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
+    if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
+    const all = members().map((member) => assumeHealthy(member, member.id === leaderId));
+    // A manually managed leader has no autopilot.
+    if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
+    const wanted = wantedVoters(all, currentVoterSettings(this.context));
+    return wanted.length === 0 || movedVotes(all, wanted).length === 0;
+  }
+}

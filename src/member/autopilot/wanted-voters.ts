@@ -1,0 +1,181 @@
+import { hasAnyPeerUrl, isVoter, type MemberRecord } from '../../kv/members.js';
+import { groupBy } from '../../lib/group-by.js';
+import { failureDomainOf, hostOf, majorityOf, toleranceOf } from '../../lib/voters.js';
+import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
+
+/*
+ * The rules of a self-managed cluster. They use no clock, disk or network. docs/decisions/0033
+ * gives their reasons. All times are in election timeouts.
+ */
+
+/** A voter that is not healthy for this long loses its vote, if a learner can take it. */
+const REPLACE_AFTER = 5;
+/** An unhealthy voter keeps its vote this long if replacing it would give one zone a majority. */
+const ZONE_MAJORITY_AFTER = 600;
+/** A silent learner is removed after this time if it will not return. */
+const REMOVE_GONE_AFTER = 1;
+const REMOVE_TEMPORARY_AFTER = 30;
+/** Long enough for a machine to restart. */
+const REMOVE_PERSISTENT_AFTER = 600;
+
+/** A member as the leader sees it. */
+export interface ObservedMember extends MemberRecord {
+  readonly isLeader: boolean;
+  /** The member stores new entries. A learner must also have started and have intact data. */
+  readonly isHealthy: boolean;
+  /** How long the member has been unhealthy, without progress, and silent, respectively. */
+  readonly unhealthyFor: number;
+  readonly stalledFor: number;
+  readonly silentFor: number;
+}
+
+/** For callers other than the leader, which do not know who is healthy. */
+export function assumeHealthy(member: MemberRecord, isLeader: boolean): ObservedMember {
+  return { ...member, isLeader, isHealthy: true, unhealthyFor: 0, stalledFor: 0, silentFor: 0 };
+}
+
+export interface VoterSettings {
+  /** How many members should vote. */
+  readonly voters: number;
+  /** False until the members have published their zones. */
+  readonly knowsZones: boolean;
+}
+
+/** The voters that the cluster should have now. Empty if all members are leaving. */
+export function wantedVoters(
+  members: readonly ObservedMember[],
+  settings: VoterSettings,
+): ObservedMember[] {
+  const present = members.filter(isVoter);
+  const best = bestVoters(members, settings);
+  // If a zone with a majority fails, the cluster stays down even when all other zones are back.
+  const concentratesVotes =
+    settings.knowsZones && best.length > 1 && hasZoneMajority(best) && !hasZoneMajority(present);
+  if (concentratesVotes && mustWait(members, best, ZONE_MAJORITY_AFTER)) return present;
+  return best;
+}
+
+/** Prefers healthy members, and spreads the votes over zones and hosts. */
+function bestVoters(
+  members: readonly ObservedMember[],
+  { voters, knowsZones }: VoterSettings,
+): ObservedMember[] {
+  const candidates = members.filter(isCandidate);
+  const healthy = candidates.filter(isHealthy).length;
+  // The healthy voters must form a majority.
+  const maxVoters = Math.min(voters, candidates.length, 2 * healthy - 1);
+  // Manually managed voters keep their votes.
+  const wanted = candidates.filter(({ management }) => !management);
+  /** The drawbacks of giving the next vote to `member`, starting with the most serious one. */
+  const listDrawbacks = (member: ObservedMember) => {
+    const inZone = knowsZones
+      ? wanted.filter((other) => failureDomainOf(other) === failureDomainOf(member))
+      : [];
+    const onHost = inZone.filter((other) => hostOf(other) === hostOf(member));
+    const { isHealthy, isLearner, isLeader } = member;
+    return [!isHealthy, isStopping(member), inZone.length, onHost.length, isLearner, !isLeader];
+  };
+  // The number of voters should be odd, so an odd number grows only if there is room for two more.
+  while (wanted.length % 2 === 0 || wanted.length + 2 <= maxVoters) {
+    const others = candidates.filter((member) => !wanted.includes(member));
+    const [best] = others.sort((a, b) => compareLists(listDrawbacks(a), listDrawbacks(b)));
+    if (best === undefined) break;
+    wanted.push(best);
+  }
+  return wanted;
+}
+
+/** Whether the leader should go from the present voters to `wanted` now. */
+export function isChangeDue(members: readonly ObservedMember[], wanted: ObservedMember[]): boolean {
+  const voters = members.filter(isVoter);
+  const canCommit = toleranceOf([voters, wanted], isHealthy) >= 0;
+  const isChange = movedVotes(members, wanted).length > 0;
+  return isChange && canCommit && !mustWait(members, wanted, REPLACE_AFTER);
+}
+
+/** Whether a voter that would lose its vote failed less than `limit` ago, and so may return. */
+function mustWait(
+  members: readonly ObservedMember[],
+  wanted: readonly ObservedMember[],
+  limit: number,
+): boolean {
+  const voters = members.filter(isVoter);
+  // A voter that is about to stop cannot wait for a failed voter to return.
+  if (voters.some(isStopping)) return false;
+  const mayReturn = (voter: ObservedMember) =>
+    !voter.isHealthy && voter.unhealthyFor < limit && !hasReturned(voter, members);
+  return voters.some((voter) => !wanted.includes(voter) && mayReturn(voter));
+}
+
+function hasZoneMajority(voters: readonly ObservedMember[]): boolean {
+  const zones = [...groupBy(voters, failureDomainOf).values()];
+  return zones.some((zone) => zone.length >= majorityOf(voters.length));
+}
+
+/** The members that get or lose a vote on the way to `wanted`. */
+export function movedVotes(
+  members: readonly ObservedMember[],
+  wanted: readonly ObservedMember[],
+): ObservedMember[] {
+  const promoted = members.filter((member) => member.isLearner && wanted.includes(member));
+  const demoted = members.filter((member) => !member.isLearner && !wanted.includes(member));
+  return [...promoted, ...demoted];
+}
+
+/** The reason to remove `member` now, or null if it should stay. */
+export function removalReason(
+  member: ObservedMember,
+  members: readonly ObservedMember[],
+): string | null {
+  const { isLearner, management, silentFor, stalledFor } = member;
+  if (!isLearner || !management) return null;
+  // A learner that still replies gets the longest time, because it may be installing a large
+  // snapshot.
+  const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
+  if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
+    return 'it has made no progress for a long time';
+  }
+  if (silentFor < REMOVE_GONE_AFTER) return null;
+  if (isLeaving(member)) return 'it has left';
+  if (hasReturned(member, members)) return 'a new member has its name and address';
+  const learners = members.filter((other) => other.isLearner && other.management);
+  const blocksJoining = silentFor >= REPLACE_AFTER && learners.length >= MAX_MANAGED_LEARNERS;
+  return blocksJoining ? 'it does not answer, and the cluster is at its learner limit' : null;
+}
+
+export function isStopping({ management }: MemberRecord): boolean {
+  return management?.isStopping === true;
+}
+
+/** A voter that is down stays a candidate. A manually managed member keeps its role. */
+function isCandidate(member: ObservedMember): boolean {
+  if (!member.isLearner) return !isLeaving(member);
+  return member.management !== undefined && member.isHealthy && !isStopping(member);
+}
+
+/** Whether the member is stopping and will not start again. */
+function isLeaving(member: MemberRecord): boolean {
+  return isStopping(member) && member.management?.isTemporary === true;
+}
+
+/**
+ * Whether the member's replica has rejoined with a new id. The name must match too, because the
+ * address may have been reused.
+ */
+function hasReturned(
+  { name, peerURLs }: ObservedMember,
+  members: readonly ObservedMember[],
+): boolean {
+  const namesakes = members.filter((other) => other.isHealthy && other.name === name);
+  return name !== '' && hasAnyPeerUrl(namesakes, peerURLs);
+}
+
+function isHealthy(member: ObservedMember): boolean {
+  return member.isHealthy;
+}
+
+/** The first element that differs decides. False comes before true. */
+function compareLists(a: readonly (number | boolean)[], b: typeof a): number {
+  const place = a.findIndex((element, at) => element !== b[at]);
+  return place < 0 ? 0 : Number(a[place]) - Number(b[place]);
+}
