@@ -1,11 +1,9 @@
 import { Console } from 'node:console';
 import { Readable, Writable } from 'node:stream';
 import { main } from '../../src/cli/main.js';
-import type { Ran } from './raftkv.js';
+import { cleanEnvironment, type Ran, type RunOptions } from './raftkv.js';
 
-export interface Surroundings {
-  readonly input?: string | Buffer;
-  readonly environment?: Readonly<Record<string, string>>;
+export interface Surroundings extends RunOptions {
   /** Closes stdout after so many lines, as `head` does. This ends a watch. */
   readonly maxLines?: number;
   /** Whether stderr is a terminal. */
@@ -20,7 +18,7 @@ export async function command(
   args: readonly string[],
   surroundings: Surroundings = {},
 ): Promise<Ran> {
-  const { input = '', environment = {}, maxLines = Infinity, hasTerminal = false } = surroundings;
+  const { input = '', environment, maxLines = Infinity, hasTerminal = false } = surroundings;
   const output = { stdout: '', stderr: '' };
   const collect = (name: keyof typeof output, most: number): Writable =>
     new Writable({
@@ -37,15 +35,12 @@ export async function command(
   };
   const { env, exitCode } = process;
   const { console } = globalThis;
-  const original = Object.keys(streams).map(
-    (name) => [name, Object.getOwnPropertyDescriptor(process, name)] as const,
-  );
-  const others = Object.entries(env).filter(([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name));
+  const original = Object.getOwnPropertyDescriptors(process);
   try {
     for (const [name, stream] of Object.entries(streams)) {
       Object.defineProperty(process, name, { value: stream, configurable: true });
     }
-    process.env = { ...Object.fromEntries(others), ...environment };
+    process.env = cleanEnvironment(environment);
     globalThis.console = new Console(streams.stdout, streams.stderr);
     await main(args);
     return { ...output, code: Number(process.exitCode) };
@@ -53,8 +48,7 @@ export async function command(
     process.env = env;
     globalThis.console = console;
     process.exitCode = exitCode;
-    for (const [name, property] of original) {
-      Object.defineProperty(process, name, property as PropertyDescriptor);
-    }
+    const { stdin, stdout, stderr } = original;
+    Object.defineProperties(process, { stdin, stdout, stderr });
   }
 }

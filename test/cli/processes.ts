@@ -1,45 +1,48 @@
-import { type ChildProcess, spawn } from 'node:child_process';
+import assert from 'node:assert/strict';
+import { type ChildProcess, spawn, type SpawnOptions } from 'node:child_process';
+import { closeSync, openSync } from 'node:fs';
 import { until } from '../until.js';
-import { executable } from './raftkv.js';
+import { cleanEnvironment, type Environment, executable } from './raftkv.js';
 
-export interface RunningOptions {
+export interface RunningOptions extends SpawnOptions {
   /** `pipe`: input that stays open. None unless given. */
   readonly stdin?: 'ignore' | 'pipe';
   /** What is run, in place of raftkv. */
-  readonly program?: readonly [command: string, ...args: string[]];
+  readonly program?: readonly string[];
   /** A file descriptor in place of the pipe that is listened to. */
   readonly stdout?: 'pipe' | number;
 }
 
-/** A running raftkv process and its output so far. */
+/** Exit code of a process, or the signal that ended it. */
+export type Ending = number | NodeJS.Signals;
+
+const running = new Set<ChildProcess>();
+
+// A test that fails must leave no process behind.
+process.on('exit', () => {
+  for (const child of running) child.kill('SIGKILL');
+});
+
+/** A running process, by default of raftkv, and its output so far. */
 export class Running {
   readonly #child: ChildProcess;
-  readonly ended: Promise<number | NodeJS.Signals>;
+  readonly ended: Promise<Ending>;
   stdout = '';
   stderr = '';
-  #hasEnded = false;
 
-  constructor(
-    args: readonly string[],
-    environment: Readonly<Record<string, string>> = {},
-    {
-      stdin = 'ignore',
-      stdout = 'pipe',
-      program = [process.execPath, executable],
-    }: RunningOptions = {},
-  ) {
-    const inherited = Object.entries(process.env).filter(([name]) => !name.startsWith('RAFTKV_'));
-    const [command, ...first] = program;
-    this.#child = spawn(command, [...first, ...args], {
-      env: { ...Object.fromEntries(inherited), ...environment },
-      stdio: [stdin, stdout, 'pipe'],
-    });
-    this.#child.stdout?.on('data', (chunk: Buffer) => (this.stdout += chunk.toString()));
-    this.#child.stderr?.on('data', (chunk: Buffer) => (this.stderr += chunk.toString()));
+  constructor(args: readonly string[], environment?: Environment, options: RunningOptions = {}) {
+    const { stdin = 'ignore', stdout = 'pipe', program = [process.execPath, executable] } = options;
+    const [command = '', ...words] = [...program, ...args];
+    const env = cleanEnvironment(environment);
+    const child = spawn(command, words, { env, stdio: [stdin, stdout, 'pipe'], ...options });
+    this.#child = child;
+    running.add(child);
+    child.stdout?.on('data', (chunk) => (this.stdout += chunk));
+    child.stderr?.on('data', (chunk) => (this.stderr += chunk));
     this.ended = new Promise((resolve) => {
-      this.#child.once('close', (code, signal) => {
+      child.once('close', (code, signal) => {
+        running.delete(child);
         resolve(code ?? signal ?? -1);
-        this.#hasEnded = true;
       });
     });
   }
@@ -48,21 +51,23 @@ export class Running {
     return this.#child.pid ?? 0;
   }
 
+  get isRunning(): boolean {
+    return running.has(this.#child);
+  }
+
+  get output(): string {
+    return this.stdout + this.stderr;
+  }
+
   /**
    * Resolves when its output matches. Rejects with the output if it ends before, or if that takes
    * too long.
    */
   async said(expected: RegExp): Promise<RegExpExecArray> {
-    const find = () => expected.exec(this.stdout + this.stderr);
-    const fail = (cause?: unknown): never => {
-      throw new Error(`did not print ${String(expected)}, but:\n${this.stdout}${this.stderr}`, {
-        cause,
-      });
-    };
-    await until('the process prints it or ends', () => this.#hasEnded || find() !== null).catch(
-      fail,
-    );
-    return find() ?? fail();
+    const fail = () => assert.fail(`did not print ${String(expected)}, but:\n${this.output}`);
+    const isDecided = () => !this.isRunning || expected.test(this.output);
+    await until('the process prints it or ends', isDecided).catch(fail);
+    return expected.exec(this.output) ?? fail();
   }
 
   /** Closes a pipe that it writes to. */
@@ -81,9 +86,21 @@ export class Running {
 
   /** For the end of a test, whatever has happened. */
   async kill(): Promise<void> {
-    this.#child.kill('SIGKILL');
+    this.signal('SIGKILL');
     await this.ended;
   }
+}
+
+/** Starts a program whose output is appended to a file. */
+export function startLogged(
+  logFile: string,
+  program: readonly string[],
+  options?: SpawnOptions,
+): Running {
+  const log = openSync(logFile, 'a');
+  const started = new Running([], {}, { program, stdio: ['ignore', log, log], ...options });
+  closeSync(log);
+  return started;
 }
 
 /** Whether a process of this id is there. */

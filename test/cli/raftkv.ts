@@ -1,13 +1,14 @@
-import { spawn } from 'node:child_process';
+import { execFile } from 'node:child_process';
 import { existsSync } from 'node:fs';
-import { fileURLToPath } from 'node:url';
+import { join } from 'node:path';
+import { PROJECT } from '../clients/programs.js';
 
-export const executable = fileURLToPath(new URL('../../bin/raftkv', import.meta.url));
+export const executable = join(PROJECT, 'bin', 'raftkv');
 
 /** The executable runs what was built. */
-export const isBuilt = existsSync(
-  fileURLToPath(new URL('../../dist/program/main.cjs', import.meta.url)),
-);
+export const isBuilt = existsSync(join(PROJECT, 'dist/program/main.cjs'));
+
+export type Environment = Readonly<Record<string, string>>;
 
 export interface Ran {
   readonly code: number | null;
@@ -17,32 +18,28 @@ export interface Ran {
 
 export interface RunOptions {
   readonly input?: string | Buffer;
-  readonly environment?: Readonly<Record<string, string>>;
+  readonly environment?: Environment;
 }
 
-/** The environment of this process without what the programs under test look at. */
-function cleanEnvironment(): NodeJS.ProcessEnv {
-  return Object.fromEntries(
-    Object.entries(process.env).filter(([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name)),
+/** The environment of this process without what the programs under test look at, and `more`. */
+export function cleanEnvironment(more?: Environment): NodeJS.ProcessEnv {
+  const kept = Object.entries(process.env).filter(
+    ([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name),
   );
+  return { ...Object.fromEntries(kept), ...more };
 }
 
 /** Runs a program to its end. Output is latin1, so that every byte can be compared. */
-export function run(
-  program: string,
-  args: readonly string[],
-  options: RunOptions = {},
-): Promise<Ran> {
+export function run(program: string, args: readonly string[], options?: RunOptions): Promise<Ran> {
+  const env = cleanEnvironment(options?.environment);
   return new Promise((resolve, reject) => {
-    const child = spawn(program, args, { env: { ...cleanEnvironment(), ...options.environment } });
-    let stdout = '';
-    let stderr = '';
-    child.stdout.setEncoding('latin1').on('data', (chunk: string) => (stdout += chunk));
-    child.stderr.setEncoding('latin1').on('data', (chunk: string) => (stderr += chunk));
-    child.once('error', reject);
-    child.once('close', (code) => resolve({ code, stdout, stderr }));
-    child.stdin.on('error', () => undefined); // a program that reads no input closes it
-    child.stdin.end(options.input ?? '');
+    const settings = { env, encoding: 'latin1', maxBuffer: Infinity } as const;
+    const child = execFile(program, args, settings, (_failure, stdout, stderr) =>
+      resolve({ code: child.exitCode, stdout, stderr }),
+    );
+    child.prependOnceListener('error', reject);
+    // A program that reads no input closes it.
+    child.stdin?.on('error', () => undefined).end(options?.input);
   });
 }
 

@@ -4,7 +4,7 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { bootstrap, callOnce, Cluster, type MemberProcess, program } from '../cluster/harness.js';
 import { auth } from '../wire/etcd-messages.js';
 import { LEASE_TTL_MS, PatroniCluster, type PatroniNode } from './patroni.js';
-import { missing } from './programs.js';
+import { eventually, missing } from './programs.js';
 
 /*
  * Patroni keeps one of several PostgreSQL servers writable: the one that owns a key with a lease.
@@ -68,7 +68,7 @@ async function assertPrimaryStays(primary: PatroniNode): Promise<void> {
   const timeline = await timelineOf(primary);
   const writer = primary.repeat('INSERT INTO writes DEFAULT VALUES');
   await sleep(1.5 * LEASE_TTL_MS);
-  assert.equal(writer.exitCode, null, `a write failed; ${primary.log}`);
+  assert.equal(writer.exitCode, null, 'a write failed');
   writer.kill();
   assert.equal(await patroni.healthy(), primary);
   assert.equal(await timelineOf(primary), timeline);
@@ -101,10 +101,7 @@ test('the primary stays when any member of raftkv is paused', options, async () 
 test('patronictl changes the configuration of both servers', options, async () => {
   await patroni.control('edit-config', '--force', '--pg', 'work_mem=8MB');
   for (const node of patroni.nodes) {
-    for (let attempt = 1; (await node.query('SHOW work_mem')) !== '8MB'; attempt++) {
-      assert.ok(attempt < 100, `${node.name} has not applied it`);
-      await sleep(500);
-    }
+    await eventually(async () => assert.equal(await node.query('SHOW work_mem'), '8MB'));
   }
 });
 
@@ -130,11 +127,8 @@ test(
     const replica = patroni.replicaOf(primary);
     const rows = await primary.query('SELECT count(*) FROM writes');
     await primary.kill();
-    await patroni.until('the replica is the primary', (members) =>
-      members.some(
-        ({ name, role, state }) =>
-          name === replica.name && role === 'leader' && state === 'running',
-      ),
+    await eventually(async () =>
+      assert.equal(await patroni.nodeWith('leader', 'running'), replica),
     );
     assert.equal(await replica.query('SELECT count(*) FROM writes'), rows);
     await replica.query('INSERT INTO writes DEFAULT VALUES');

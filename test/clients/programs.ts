@@ -1,13 +1,33 @@
-import { execFile, spawnSync } from 'node:child_process';
-import { cpSync } from 'node:fs';
+import { execFile, type ExecFileOptions, spawnSync } from 'node:child_process';
+import { cpSync, mkdtempSync, readFileSync, rmSync } from 'node:fs';
+import { homedir, tmpdir } from 'node:os';
+import { join } from 'node:path';
+import { setTimeout as sleep } from 'node:timers/promises';
 import { fileURLToPath } from 'node:url';
 import { promisify } from 'node:util';
 
+export const PROJECT = fileURLToPath(new URL('../..', import.meta.url));
+/** For downloads that later runs use again. */
+export const CACHE = process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache');
+
+export const readProjectFile = (path: string) => readFileSync(join(PROJECT, path), 'utf8');
+
+/** A new folder that is removed when the process ends. After a failure it stays, with its logs. */
+export function workFolder(name: string): string {
+  const folder = mkdtempSync(join(tmpdir(), `raftkv-${name}-`));
+  process.once('exit', () => {
+    if (process.exitCode) console.log(`The files of this run stay in ${folder}.`);
+    else rmSync(folder, { recursive: true, maxRetries: 5 });
+  });
+  return folder;
+}
+
+/** Whether a command line succeeds in the shell. */
+export const succeeds = (line: string) => spawnSync('sh', ['-c', line]).status === 0;
+
 /** The reason to skip a test that needs `commands`, or false if all are in the PATH. */
 export function missing(...commands: string[]): string | false {
-  const absent = commands.filter(
-    (name) => spawnSync('sh', ['-c', `command -v ${name}`]).status !== 0,
-  );
+  const absent = commands.filter((name) => !succeeds(`command -v ${name}`));
   return absent.length > 0 && `not installed: ${absent.join(', ')}`;
 }
 
@@ -16,36 +36,47 @@ export function missing(...commands: string[]): string | false {
  * path.
  */
 export function copyOf(folder: string): string {
-  const copy = fileURLToPath(
-    new URL(`../../node_modules/.cache/clients/${folder}`, import.meta.url),
-  );
+  const copy = join(PROJECT, 'node_modules/.cache/clients', folder);
   cpSync(new URL(folder, import.meta.url), copy, { recursive: true, preserveTimestamps: true });
   return copy;
-}
-
-const execute = promisify(execFile);
-
-export interface RunOptions {
-  readonly cwd?: string;
-  readonly env?: NodeJS.ProcessEnv;
-  readonly uid?: number;
-  readonly gid?: number;
-  readonly timeout?: number;
 }
 
 /** Runs a command to its end and returns its output. An error contains the output. */
 export async function run(
   command: string,
   args: readonly string[],
-  options: RunOptions = {},
+  options?: ExecFileOptions,
 ): Promise<string> {
   try {
-    const { stdout } = await execute(command, args, { maxBuffer: 64 * 1024 * 1024, ...options });
-    return stdout;
-  } catch (error) {
-    const { stdout = '', stderr = '' } = error as { stdout?: string; stderr?: string };
-    throw new Error(`${command} ${args.join(' ')} failed:\n${(stdout + stderr).slice(-8_000)}`, {
-      cause: error,
+    const { stdout } = await promisify(execFile)(command, args, {
+      maxBuffer: Infinity,
+      ...options,
     });
+    return String(stdout);
+  } catch (cause) {
+    const { stdout = '', stderr = '' } = cause as { stdout?: string; stderr?: string };
+    const output = (stdout + stderr).slice(-8_000);
+    throw new Error(`${command} ${args.join(' ')} failed:\n${output}`, { cause });
+  }
+}
+
+/** Runs shell commands up to the first error, by default in the folder of the project. */
+export function shell(script: string, options?: ExecFileOptions): Promise<string> {
+  return run('sh', ['-ec', script], { cwd: PROJECT, ...options });
+}
+
+const TIMEOUT_MS = 300_000;
+const POLL_MS = 1000;
+
+/** Repeats `attempt` until it succeeds. After five minutes, rejects with its last error. */
+export async function eventually<T>(attempt: () => T | Promise<T>): Promise<T> {
+  const deadline = performance.now() + TIMEOUT_MS;
+  for (;;) {
+    try {
+      return await attempt();
+    } catch (thrown) {
+      if (performance.now() > deadline) throw thrown;
+    }
+    await sleep(POLL_MS);
   }
 }

@@ -7,10 +7,9 @@ import { delimiter, join } from 'node:path';
  */
 export function etcdReleases(): ReadonlyMap<string, string> {
   const folders = new Map<string, string>();
-  for (const folder of new Set((process.env['PATH'] ?? '').split(delimiter))) {
-    const stdout = spawnSync(join(folder, 'etcd'), ['--version'], { encoding: 'utf8' }).stdout as
-      string | null;
-    const release = /^etcd Version: (\S+)/.exec(stdout ?? '')?.[1];
+  for (const folder of process.env['PATH']?.split(delimiter) ?? []) {
+    const { stdout } = spawnSync(join(folder, 'etcd'), ['--version']);
+    const release = /^etcd Version: (\S+)/.exec(String(stdout))?.[1];
     if (release !== undefined && !folders.has(release)) folders.set(release, folder);
   }
   return folders;

@@ -12,7 +12,7 @@ import { until } from '../until.js';
 import { methods } from '../wire/etcd-messages.js';
 import type { Decoded, Fields } from '../wire/protobuf.js';
 import { callOnce, Cluster, type MemberProcess, program, TEST_TIMEOUT_MS } from './harness.js';
-import { locks, Ownership, puts, reads, terms, transactions, type Workload } from './workloads.js';
+import { locks, Ownership, terms, transactions, type Workload } from './workloads.js';
 import { assertMembersEqual, assertNothingLost, Writers } from './writers.js';
 
 /*
@@ -59,8 +59,8 @@ before(async () => {
   });
   writers = new Writers(cluster, 4);
   workloads = [
-    reads(cluster, writers),
-    puts(client, writers),
+    writers.reads(),
+    writers.puts(client),
     ...[1, 2].flatMap(() => [locks(client, lock), terms(client, office)]),
     ...['npm etcd3', 'another npm etcd3'].map((name) => transactions(npm, name)),
   ];

@@ -1,16 +1,18 @@
-import { type ChildProcess, spawn, spawnSync } from 'node:child_process';
-import { existsSync, mkdtempSync, rmSync } from 'node:fs';
+import assert from 'node:assert/strict';
+import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
-import { dirname, join } from 'node:path';
+import { join } from 'node:path';
 import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
 import { createPeerSecret } from '../../src/config/peer-secret.js';
 import { ETCD_VERSION, withoutPatch } from '../../src/lib/version.js';
+import { type Ending, Running } from '../cli/processes.js';
+import { executable, isBuilt } from '../cli/raftkv.js';
 import { isWindows } from '../systems.js';
 import { until } from '../until.js';
 import { type Method, methods } from '../wire/etcd-messages.js';
 import { GrpcConnection, messagesOf, type Metadata } from '../wire/grpc-connection.js';
 import { decode, type Decoded, encode, type Fields } from '../wire/protobuf.js';
+import { etcdReleases } from './etcd-releases.js';
 import { freePort } from './ports.js';
 
 /** `join`: with `--join` and a peer secret. `static`: with `--initial-cluster`. */
@@ -44,7 +46,7 @@ export async function freePlace(name: string): Promise<Place> {
   return { name, client: await freePort(), peer: await freePort() };
 }
 
-export const peerUrlOf = ({ peer }: Place): string => `http://127.0.0.1:${peer}`;
+export const peerUrlOf = ({ peer }: Place, scheme = 'http') => `${scheme}://127.0.0.1:${peer}`;
 
 /** Much longer than any call takes. */
 const CALL_TIMEOUT_MS = 60_000;
@@ -86,86 +88,40 @@ export async function callOnce(
   metadata?: Metadata,
 ): Promise<Decoded> {
   const connection = await GrpcConnection.open('127.0.0.1', port);
-  try {
-    return await call(connection, method, fields, timeoutMs, metadata);
-  } finally {
-    connection.close();
-  }
+  return call(connection, method, fields, timeoutMs, metadata).finally(() => connection.close());
+}
+
+/** What the tests read of a member in MemberList and MemberAdd. */
+export interface ListedMember extends Decoded {
+  readonly ID: bigint;
+  readonly name?: string;
+  readonly peerURLs: string[];
+  readonly isLearner?: boolean;
 }
 
 /** A cluster of real processes on this machine, with unused ports and a temporary directory. */
 export class Cluster {
-  #members: readonly MemberProcess[];
-  readonly #options: ClusterOptions;
+  /** The current members. */
+  members: readonly MemberProcess[] = [];
+  readonly directory = mkdtempSync(join(tmpdir(), 'raftkv-cluster-'));
   readonly #onDestroy: (() => Promise<void>)[] = [];
 
-  private constructor(
-    members: readonly MemberProcess[],
-    readonly directory: string,
-    options: ClusterOptions,
-  ) {
-    this.#members = members;
-    this.#options = options;
-  }
-
-  /** The current members. */
-  get members(): readonly MemberProcess[] {
-    return this.#members;
-  }
+  private constructor(private readonly options: ClusterOptions) {}
 
   /** Prepares a cluster of new members without starting them. */
-  static async prepare(given: ClusterOptions): Promise<Cluster> {
-    const isJoining = given.bootstrap === 'join' && given.program === 'raftkv';
-    const options = isJoining ? { ...given, hasSecret: true } : given;
-    const directory = mkdtempSync(join(tmpdir(), `${options.program}-cluster-`));
-    if (options.hasSecret) createPeerSecret(join(directory, 'secret'));
-    const names = Array.from({ length: options.members }, (_, i) => `m${i + 1}`);
+  static async prepare(options: ClusterOptions): Promise<Cluster> {
+    const isJoining = options.bootstrap === 'join' && options.program === 'raftkv';
+    const cluster = new Cluster(isJoining ? { ...options, hasSecret: true } : options);
+    if (cluster.options.hasSecret) createPeerSecret(join(cluster.directory, 'secret'));
     const places: Place[] = [];
-    const { peerScheme = 'http' } = options;
-    for (const name of names) places.push(await freePlace(name));
-    const initialCluster = places
-      .map(({ name, peer }) => `${name}=${peerScheme}://127.0.0.1:${peer}`)
-      .join(',');
-    const addresses = places.map(({ peer }) => `127.0.0.1:${peer}`).join();
+    while (places.length < options.members) places.push(await freePlace(`m${places.length + 1}`));
+    const addresses = places.map(({ peer }) => `127.0.0.1:${peer}`);
+    const entries = places.map((place) => `${place.name}=${peerUrlOf(place, options.peerScheme)}`);
     const bootstrapFlags = isJoining
-      ? ['--join', addresses, '--voters', String(options.members)]
-      : staticFlags(directory, initialCluster, 'new');
-    const members = places.map((place) => memberOf(place, directory, options, bootstrapFlags));
-    return new Cluster(members, directory, options);
-  }
-
-  /** Adds a member with a call to `by`, and prepares it without starting it. */
-  async add(name: string, by: MemberProcess, isLearner = false): Promise<MemberProcess> {
-    const place = await freePlace(name);
-    const reply = await callOnce(by.clientPort, methods.memberAdd, {
-      peerURLs: [peerUrlOf(place)],
-      isLearner,
-    });
-    return this.prepareMember(place, reply['members'] as Decoded[]);
-  }
-
-  /**
-   * Prepares a member that was added to the cluster. `all` are the members in the response to
-   * MemberAdd.
-   */
-  prepareMember(place: Place, all: readonly Decoded[]): MemberProcess {
-    const entries = (
-      all as readonly { readonly ID: bigint; readonly name?: string; readonly peerURLs: string[] }[]
-    ).map(({ ID, name, peerURLs }) => {
-      const isIt = peerURLs.includes(peerUrlOf(place));
-      return peerURLs
-        .map((url) => `${isIt ? place.name : name || `not-started-${ID}`}=${url}`)
-        .join(',');
-    });
-    const bootstrapFlags = staticFlags(this.directory, entries.join(','), 'existing');
-    const added = memberOf(place, this.directory, this.#options, bootstrapFlags);
-    this.#members = [...this.#members, added];
-    return added;
-  }
-
-  /** Called after the member was removed. `ready`, `leader` and others ignore it from now on. */
-  forget(member: MemberProcess): void {
-    this.#members = this.#members.filter((one) => one !== member);
+      ? { '--join': addresses.join(), '--voters': options.members }
+      : cluster.#staticFlags(entries, 'new');
+    for (const place of places) cluster.#prepare(place, bootstrapFlags);
+    return cluster;
   }
 
   /** Starts a cluster and waits until it serves. */
@@ -181,14 +137,73 @@ export class Cluster {
     return cluster;
   }
 
+  /** Adds a member with a call to `by`, and prepares it without starting it. */
+  async add(name: string, by: MemberProcess, isLearner = false): Promise<MemberProcess> {
+    const place = await freePlace(name);
+    const { members } = await by.call(methods.memberAdd, {
+      peerURLs: [peerUrlOf(place)],
+      isLearner,
+    });
+    return this.prepareMember(place, members as Decoded[]);
+  }
+
+  /**
+   * Prepares a member that was added to the cluster. `all` are the members in the response to
+   * MemberAdd.
+   */
+  prepareMember(place: Place, all: readonly Decoded[]): MemberProcess {
+    const entries = (all as ListedMember[]).flatMap(({ ID, name, peerURLs }) => {
+      const isIt = peerURLs.includes(peerUrlOf(place));
+      return peerURLs.map((url) => `${isIt ? place.name : name || `not-started-${ID}`}=${url}`);
+    });
+    return this.#prepare(place, this.#staticFlags(entries, 'existing'));
+  }
+
+  #staticFlags(entries: readonly string[], state: 'new' | 'existing') {
+    return {
+      '--initial-cluster': entries.join(),
+      '--initial-cluster-token': this.directory,
+      '--initial-cluster-state': state,
+    };
+  }
+
+  #prepare(place: Place, bootstrapFlags: object): MemberProcess {
+    const { program, peerScheme, electionTimeoutMs, hasSecret, extraArgs, argsOf } = this.options;
+    const dataDir = join(this.directory, place.name);
+    const clientUrl = `http://127.0.0.1:${place.client}`;
+    const peerUrl = peerUrlOf(place, peerScheme);
+    const flags = {
+      '--name': place.name,
+      '--data-dir': dataDir,
+      '--listen-client-urls': clientUrl,
+      '--advertise-client-urls': clientUrl,
+      '--listen-peer-urls': peerUrl,
+      '--initial-advertise-peer-urls': peerUrl,
+      ...bootstrapFlags,
+      ...(electionTimeoutMs && {
+        '--heartbeat-interval': Math.ceil(electionTimeoutMs / 10),
+        '--election-timeout': electionTimeoutMs,
+      }),
+      ...(hasSecret && { '--peer-secret-file': join(this.directory, 'secret') }),
+    };
+    const words = Object.entries(flags).flat().map(String);
+    const args = words.concat(extraArgs ?? [], argsOf?.(place) ?? []);
+    const member = new MemberProcess(place.name, place.client, dataDir, program, args);
+    this.members = [...this.members, member];
+    return member;
+  }
+
+  /** Called after the member was removed. `ready`, `leader` and others ignore it from now on. */
+  forget(member: MemberProcess): void {
+    this.members = this.members.filter((one) => one !== member);
+  }
+
   get endpoints(): string[] {
-    return this.members.map((member) => `127.0.0.1:${member.clientPort}`);
+    return this.members.map((member) => member.endpoint);
   }
 
   member(name: string): MemberProcess {
-    const member = this.members.find((one) => one.name === name);
-    if (member === undefined) throw new Error(`no member is called ${name}`);
-    return member;
+    return this.members.find((one) => one.name === name) ?? assert.fail(`no member ${name}`);
   }
 
   /** Resolves when each running member answers a linearizable read. */
@@ -197,19 +212,18 @@ export class Cluster {
     await Promise.all(running.map((member) => this.memberReady(member)));
   }
 
-  async memberReady(member: MemberProcess): Promise<void> {
-    await member.until('answers a linearizable read', () => answersReads(member));
+  memberReady(member: MemberProcess): Promise<void> {
+    return member.until('answers a linearizable read', () =>
+      member.call(methods.range, { key: 'ready' }, 2_000).then(
+        () => true,
+        // With auth enabled, this error shows that the member has confirmed a read.
+        ({ message }: Error) => message === 'etcdserver: user name is empty',
+      ),
+    );
   }
 
-  /** Waits for a leader and returns it. */
-  async leader(): Promise<MemberProcess> {
-    let leader: MemberProcess | undefined;
-    await until('a member leads', async () => {
-      for (leader of this.members) if (leader.isRunning && (await isLeader(leader))) return true;
-      await sleep(PROBE_PAUSE_MS);
-      return false;
-    });
-    return leader as unknown as MemberProcess;
+  leader(): Promise<MemberProcess> {
+    return findLeader(this.members);
   }
 
   async followers(): Promise<MemberProcess[]> {
@@ -227,104 +241,42 @@ export class Cluster {
   /** Stops all clients, kills all members and removes their data. */
   async destroy(): Promise<void> {
     const stopping = this.#onDestroy.splice(0).map((stop) => stop());
-    await Promise.all(this.members.map((member) => member.kill()));
-    await Promise.all(stopping);
+    await Promise.all([...stopping, ...this.members.map((member) => member.kill())]);
     rmSync(this.directory, { recursive: true, force: true });
   }
 }
 
-function staticFlags(token: string, initialCluster: string, state: 'new' | 'existing'): string[] {
-  return [
-    '--initial-cluster',
-    initialCluster,
-    '--initial-cluster-token',
-    token,
-    '--initial-cluster-state',
-    state,
-  ];
+/** Ignores the error of a call to a member that is down, paused or not ready. */
+export function ignoreOutage(error: NodeJS.ErrnoException): undefined {
+  if (!(error instanceof CallError) && error.syscall !== 'connect') throw error;
 }
 
-function memberOf(
-  place: Place,
-  directory: string,
-  options: ClusterOptions,
-  bootstrapFlags: readonly string[],
-): MemberProcess {
-  const { name, client, peer } = place;
-  const { peerScheme = 'http', electionTimeoutMs } = options;
-  const dataDir = join(directory, name);
-  const timing =
-    electionTimeoutMs === undefined
-      ? []
-      : [
-          '--heartbeat-interval',
-          String(Math.ceil(electionTimeoutMs / 10)),
-          '--election-timeout',
-          String(electionTimeoutMs),
-        ];
-  return new MemberProcess(name, client, dataDir, options.program, [
-    '--name',
-    name,
-    '--data-dir',
-    dataDir,
-    '--listen-client-urls',
-    `http://127.0.0.1:${client}`,
-    '--advertise-client-urls',
-    `http://127.0.0.1:${client}`,
-    '--listen-peer-urls',
-    `${peerScheme}://127.0.0.1:${peer}`,
-    '--initial-advertise-peer-urls',
-    `${peerScheme}://127.0.0.1:${peer}`,
-    ...bootstrapFlags,
-    ...timing,
-    ...(options.hasSecret ? ['--peer-secret-file', join(directory, 'secret')] : []),
-    ...(options.extraArgs ?? []),
-    ...(options.argsOf?.(place) ?? []),
-  ]);
-}
-
-async function answersReads({ clientPort }: MemberProcess): Promise<boolean> {
-  try {
-    await callOnce(clientPort, methods.range, { key: 'ready' }, 2_000);
-    return true;
-  } catch (error) {
-    // With auth enabled, this error shows that the member has confirmed a read.
-    return error instanceof CallError && error.message === 'etcdserver: user name is empty';
-  }
-}
-
-async function isLeader({ clientPort }: MemberProcess): Promise<boolean> {
-  try {
-    const status = await callOnce(clientPort, methods.status, {}, 1_000);
-    return (status['header'] as Decoded)['member_id'] === status['leader'];
-  } catch (error) {
-    if (error instanceof CallError || (error as NodeJS.ErrnoException).code === 'ECONNREFUSED') {
-      return false;
+/** Waits for a leader and returns it. */
+export async function findLeader<T extends MemberProcess>(members: readonly T[]): Promise<T> {
+  let leader!: T;
+  await until('a member leads', async () => {
+    for (leader of members.filter((member) => member.isRunning)) {
+      if ((await leader.status(1_000).catch(ignoreOutage))?.isLeader) return true;
     }
-    throw error;
-  }
+    return sleep(PROBE_PAUSE_MS, false);
+  });
+  return leader;
 }
 
 /** The program that runs a member. etcd is used to check the tests themselves. */
 export type Program = 'raftkv' | 'etcd';
 
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
-const RAFTKV = join(root, 'bin', 'raftkv');
 /** The last part of a member's output is kept for the message of a failed test. */
 const MAX_LOG_CHARACTERS = 64_000;
 
 export function isInstalled(program: Program): boolean {
-  if (program === 'raftkv') return existsSync(RAFTKV) && existsSync(join(root, 'dist'));
-  return etcdRelease() !== '';
+  return program === 'raftkv' ? isBuilt : etcdRelease() !== '';
 }
 
-let release: string | null = null;
-
-/** The release of the etcd in the PATH, such as `3.4.23`. Empty if there is none. */
+/** The release of the first etcd in the PATH, such as `3.4.23`. Empty if there is none. */
 export function etcdRelease(): string {
-  const versionOf = () =>
-    spawnSync('etcd', ['--version'], { encoding: 'utf8' }).stdout as string | null;
-  return (release ??= /^etcd Version: (\S+)/.exec(versionOf() ?? '')?.[1] ?? '');
+  const [release = ''] = etcdReleases().keys();
+  return release;
 }
 
 /**
@@ -336,26 +288,15 @@ export function cannotCompare(): string | false {
   return withoutPatch(etcdRelease()) !== wanted && `needs etcd ${wanted}: node test/etcd.js`;
 }
 
-const running = new Set<ChildProcess>();
-
-// A test that fails or is interrupted must leave no process behind.
-process.on('exit', () => {
-  for (const child of running) child.kill('SIGKILL');
-});
-for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP'] as const) {
-  process.once(signal, () => process.exit(1));
-}
-
-/** Exit code of a process, or the signal that ended it. */
-type Ending = number | NodeJS.Signals;
+// The processes of an interrupted test are killed at its exit.
+for (const signal of ['SIGINT', 'SIGTERM', 'SIGHUP']) process.once(signal, () => process.exit(1));
 
 /** A member of a cluster: its ports, its data directory, and its process while it runs. */
 export class MemberProcess {
   /** The program for the next start: a release of raftkv or etcd. */
   executable: string;
-  #child: ChildProcess | null = null;
-  #ended: Promise<Ending> = Promise.resolve(0);
-  #log = '';
+  #process?: Running;
+  #earlierLog = '';
 
   constructor(
     readonly name: string,
@@ -364,21 +305,49 @@ export class MemberProcess {
     readonly program: Program,
     readonly args: readonly string[],
   ) {
-    this.executable = program === 'etcd' ? 'etcd' : RAFTKV;
+    this.executable = program === 'etcd' ? 'etcd' : executable;
+  }
+
+  get endpoint(): string {
+    return `127.0.0.1:${this.clientPort}`;
   }
 
   get pid(): number {
-    if (this.#child?.pid === undefined) throw new Error(`member ${this.name} is not running`);
-    return this.#child.pid;
+    assert.ok(this.#process?.isRunning, `member ${this.name} is not running`);
+    return this.#process.pid;
   }
 
   get isRunning(): boolean {
-    return this.#child !== null;
+    return this.#process?.isRunning ?? false;
   }
 
   /** The last output of the member on stdout and stderr, over all its incarnations. */
   get log(): string {
-    return this.#log;
+    return (this.#earlierLog + (this.#process?.output ?? '')).slice(-MAX_LOG_CHARACTERS);
+  }
+
+  /** Makes one call on a new connection. @throws CallError */
+  call(method: Method, fields: Fields = {}, timeoutMs?: number): Promise<Decoded> {
+    return callOnce(this.clientPort, method, fields, timeoutMs);
+  }
+
+  async status(timeoutMs?: number) {
+    const { header, leader } = await this.call(methods.status, {}, timeoutMs);
+    const { member_id: id, cluster_id: clusterId } = header as Record<
+      'member_id' | 'cluster_id',
+      bigint
+    >;
+    return { id, clusterId, isLeader: id === leader };
+  }
+
+  /** Requests a page over HTTP. The status is 0 if nothing answers. */
+  probe(path: string) {
+    return probe(`http://${this.endpoint}${path}`);
+  }
+
+  /** Asks this member, which must be the leader, to make another one the leader. */
+  async moveLeaderTo(successor: MemberProcess): Promise<void> {
+    await this.call(methods.moveLeader, { targetID: (await successor.status()).id });
   }
 
   /**
@@ -388,21 +357,21 @@ export class MemberProcess {
   async until(what: string, condition: () => boolean | Promise<boolean>): Promise<void> {
     try {
       await until(`${this.name} ${what}`, async () => {
-        const isRunning = this.isRunning; // its last output arrives before its end
+        const { isRunning } = this; // its last output arrives before its end
         const holds = condition();
         if (await holds) return true;
-        if (!isRunning) throw new Error(`${this.name} ended before it ${what}`);
+        assert.ok(isRunning, `${this.name} ended before it ${what}`);
         if (holds instanceof Promise) await sleep(PROBE_PAUSE_MS);
         return false;
       });
-    } catch (error) {
-      throw new Error(`${String(error)}; its output:\n${this.#log}`, { cause: error });
+    } catch (cause) {
+      throw new Error(`${String(cause)}; its output:\n${this.log}`, { cause });
     }
   }
 
   /** Resolves when its output contains `expected`. */
-  async logs(expected: RegExp): Promise<void> {
-    await this.until(`logs ${String(expected)}`, () => expected.test(this.#log));
+  logs(expected: RegExp): Promise<void> {
+    return this.until(`logs ${String(expected)}`, () => expected.test(this.log));
   }
 
   /**
@@ -410,62 +379,57 @@ export class MemberProcess {
    * serves.
    */
   start(extraArgs: readonly string[] = [], under: readonly string[] = []): void {
-    if (this.#child !== null) throw new Error(`member ${this.name} is running already`);
-    const script = isWindows ? [process.execPath, this.executable] : [this.executable];
-    const command = this.program === 'etcd' ? [this.executable] : [...script, 'server'];
+    assert.ok(!this.isRunning, `member ${this.name} is running already`);
+    const node = isWindows ? [process.execPath] : [];
+    const command =
+      this.program === 'etcd' ? [this.executable] : [...node, this.executable, 'server'];
+    this.#earlierLog = this.log;
     // The process stays in the session of its client. Linux distributes CPU time by session, and on
     // a busy machine a session of its own would wake up late. Both programs are started the same
     // way.
-    const [program, ...words] = [...under, ...command, ...this.args, ...extraArgs] as [
-      string,
-      ...string[],
-    ];
-    const child = spawn(program, words, { stdio: ['ignore', 'pipe', 'pipe'] });
-    this.#child = child;
-    running.add(child);
-    const keep = (chunk: Buffer) => {
-      this.#log = (this.#log + chunk.toString()).slice(-MAX_LOG_CHARACTERS);
-    };
-    child.stdout.on('data', keep);
-    child.stderr.on('data', keep);
-    this.#ended = new Promise((resolve) => {
-      child.once('error', (error) => keep(Buffer.from(`could not start: ${error.message}\n`)));
-      child.once('close', (code, signal) => {
-        running.delete(child);
-        if (this.#child === child) this.#child = null;
-        resolve(code ?? signal ?? -1);
-      });
-    });
+    this.#process = new Running(
+      [...this.args, ...extraArgs],
+      {},
+      { program: [...under, ...command] },
+    );
   }
 
   /** Resolves when the process has ended. */
   async ended(): Promise<Ending> {
     await this.until('ends', () => !this.isRunning);
-    return this.#ended;
+    return this.#process?.ended ?? 0;
   }
 
-  /** Sends SIGKILL. */
   kill(): Promise<Ending> {
     return this.signal('SIGKILL');
   }
 
-  /** Sends SIGTERM. */
   terminate(): Promise<Ending> {
     return this.signal('SIGTERM');
   }
 
   pause(): void {
-    this.#child?.kill('SIGSTOP');
+    this.#process?.signal('SIGSTOP');
   }
 
   resume(): void {
-    this.#child?.kill('SIGCONT');
+    this.#process?.signal('SIGCONT');
   }
 
   /** Sends `signal` and waits for the end of the process. */
-  signal(signal: NodeJS.Signals): Promise<Ending> {
-    this.#child?.kill(signal);
-    return this.#ended;
+  async signal(signal: NodeJS.Signals): Promise<Ending> {
+    this.#process?.signal(signal);
+    return this.#process?.ended ?? 0;
+  }
+}
+
+/** Requests a page. The status is 0 if nothing answers. */
+export async function probe(url: string, options?: RequestInit) {
+  try {
+    const response = await fetch(url, options);
+    return { status: response.status, text: await response.text() };
+  } catch (thrown) {
+    return { status: 0, text: String(thrown) };
   }
 }
 

@@ -6,28 +6,22 @@ import { writeFile } from 'node:fs/promises';
 import { join } from 'node:path';
 import { methods } from '../wire/etcd-messages.js';
 import { callOnce } from './harness.js';
+import { Link } from './link.js';
 import { freePort } from './ports.js';
-import { between } from './relay.js';
-import { Increments, type Replica, scenario, type Three } from './replicas.js';
+import { type Replica, scenario, type Three } from './replicas.js';
 
 scenario('a capture of the peer ports has no key, value or secret', [], async (replicas, t) => {
   const captures: Buffer[][] = [];
   const startBehindTap = async (replica: Replica): Promise<void> => {
     const port = await freePort();
-    await between(
-      t,
-      replica.peerPort,
-      () => port,
-      (caller, listener) => {
-        caller.on('close', () => listener.destroy());
-        caller.pipe(listener).pipe(caller);
-        for (const socket of [caller, listener]) {
-          const chunks: Buffer[] = [];
-          captures.push(chunks);
-          socket.on('data', (bytes: Buffer) => chunks.push(bytes));
-        }
-      },
-    );
+    const link = new Link(replica.peerPort, port);
+    link.onConnection = (socket) => {
+      const chunks: Buffer[] = [];
+      captures.push(chunks);
+      socket.on('data', (bytes: Buffer) => chunks.push(bytes));
+    };
+    t.after(() => link.close());
+    await link.open();
     replicas.start(replica, [
       `--listen-peer-urls=http://127.0.0.1:${port}`,
       `--initial-advertise-peer-urls=${replica.peerUrl}`,
@@ -52,7 +46,7 @@ scenario('a capture of the peer ports has no key, value or secret', [], async (r
   );
 });
 
-scenario('the secret is replaced in two steps, without a restart', [], async (replicas, t) => {
+scenario('the secret is replaced in two steps, without a restart', [], async (replicas) => {
   const members = await replicas.create(3);
   const fileOf = ({ name }: Replica) => join(replicas.directory, `secret-of-${name}`);
   const [old, next] = ['o'.repeat(32), 'n'.repeat(32)];
@@ -61,7 +55,7 @@ scenario('the secret is replaced in two steps, without a restart', [], async (re
     replicas.start(member, [`--peer-secret-file=${fileOf(member)}`]);
   }
   await Promise.all(members.map((member) => member.ready()));
-  const increments = await Increments.start(t, replicas);
+  const increments = await replicas.startIncrements();
   for (const [step, content] of [`${old}\n${next}`, next].entries()) {
     for (const member of members) {
       await increments.during(`step ${step + 1} at ${member.name}`, async () => {

@@ -1,5 +1,6 @@
 import { randomInt } from 'node:crypto';
-import { createServer } from 'node:net';
+import { once } from 'node:events';
+import { createServer, type Server } from 'node:net';
 
 /*
  * Many test files run at the same time. A port that one of them has chosen may not be in use yet,
@@ -22,42 +23,31 @@ let endOfBlock = 0;
 export async function freePort(): Promise<number> {
   for (;;) {
     if (nextPort === endOfBlock) {
-      nextPort = await takeBlock();
+      nextPort = await freeBasePort();
       endOfBlock = nextPort + BLOCK - 1;
     }
     const port = nextPort++;
-    if (await isFree(port)) return port;
+    const server = await listen(port);
+    if (server === null) continue;
+    await once(server.close(), 'close');
+    return port;
   }
 }
 
-/** Returns the first port of an unused block, for `raftkv dev --base-port`. */
-export function freeBasePort(): Promise<number> {
-  return takeBlock();
-}
-
-async function takeBlock(): Promise<number> {
+/** Returns the first port of an unused block, also for `raftkv dev --base-port`. */
+export async function freeBasePort(): Promise<number> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     const first = LOWEST_PORT + randomInt(BLOCKS) * BLOCK;
-    if (first !== DEV_BLOCK && (await hold(first + BLOCK - 1))) return first;
+    if (first !== DEV_BLOCK && (await listen(first + BLOCK - 1))) return first;
   }
-  throw new Error(
-    `no ${BLOCK} ports in a row found above ${LOWEST_PORT} in ${MAX_ATTEMPTS} attempts`,
+  throw new Error('all blocks of ports are in use');
+}
+
+/** Resolves to null if another process listens on the port. */
+function listen(port: number): Promise<Server | null> {
+  const server = createServer().unref().listen(port, '127.0.0.1');
+  return once(server, 'listening').then(
+    () => server,
+    () => null,
   );
-}
-
-/** @returns false if another process listens on the port */
-function hold(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer().unref();
-    server.once('error', () => resolve(false));
-    server.listen(port, '127.0.0.1', () => resolve(true));
-  });
-}
-
-function isFree(port: number): Promise<boolean> {
-  return new Promise((resolve) => {
-    const server = createServer();
-    server.once('error', () => resolve(false));
-    server.listen(port, '127.0.0.1', () => server.close(() => resolve(true)));
-  });
 }

@@ -1,21 +1,18 @@
-import { cpSync, mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { cpSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { VERSION } from '../../src/lib/version.js';
+import { PROJECT } from '../clients/programs.js';
 import type { MemberProcess } from './harness.js';
-
-const root = join(dirname(fileURLToPath(import.meta.url)), '..', '..');
 
 /**
  * Installs this build in `parent` under another version number. Returns the path of the program.
  */
 export function release(parent: string, version: string): string {
   const directory = join(parent, `raftkv-${version}`);
-  mkdirSync(directory);
   for (const part of ['bin', 'dist', 'proto']) {
-    cpSync(join(root, part), join(directory, part), { recursive: true });
+    cpSync(join(PROJECT, part), join(directory, part), { recursive: true });
   }
-  symlinkSync(join(root, 'node_modules'), join(directory, 'node_modules'));
+  symlinkSync(join(PROJECT, 'node_modules'), join(directory, 'node_modules'));
   const executable = join(directory, 'bin', 'raftkv');
   patch(executable, `"${VERSION}"`, `"${version}"`);
   return executable;
@@ -35,10 +32,8 @@ export function patch(executable: string, text: string, replacement: string): vo
 }
 
 /** The lowest version of raftkv that a member knows in its cluster, and that of the commands. */
-export async function versionsAt(
-  member: MemberProcess,
-): Promise<{ readonly cluster: string | undefined; readonly commands: number }> {
-  const page = await (await fetch(`http://127.0.0.1:${member.clientPort}/metrics`)).text();
+export async function versionsAt(member: MemberProcess) {
+  const { text: page } = await member.probe('/metrics');
   return {
     cluster: /^raftkv_cluster_version\{version="([^"]+)"\}/m.exec(page)?.[1],
     commands: Number(/^raftkv_command_version (\d+)/m.exec(page)?.[1]),

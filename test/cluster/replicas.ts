@@ -3,15 +3,12 @@ import { mkdtempSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { test, type TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
 import { createPeerSecret } from '../../src/config/peer-secret.js';
-import { connect } from '../../src/coordination/connect.js';
-import type { Coordinator } from '../../src/coordination/coordinator.js';
-import { until } from '../until.js';
+import { isBuilt } from '../cli/raftkv.js';
 import { methods } from '../wire/etcd-messages.js';
-import type { Decoded } from '../wire/protobuf.js';
-import { callOnce, isInstalled, MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
+import { findLeader, type ListedMember, MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 import { freePort } from './ports.js';
+import { Increments } from './workloads.js';
 
 /** Clients know the ports of so many replicas, as if they were behind a load balancer. */
 const CLIENT_PORTS = 7;
@@ -32,25 +29,8 @@ export class Replica extends MemberProcess {
     return `http://${this.address}`;
   }
 
-  /** The status is 0 if nothing answers. */
-  async probe(path: string): Promise<{ readonly status: number; readonly text: string }> {
-    try {
-      const response = await fetch(`http://127.0.0.1:${this.clientPort}${path}`);
-      return { status: response.status, text: await response.text() };
-    } catch (thrown) {
-      return { status: 0, text: String(thrown) };
-    }
-  }
-
   ready(): Promise<void> {
     return this.until('is ready', async () => (await this.probe('/readyz')).status === 200);
-  }
-
-  async status(): Promise<{ id: bigint; clusterId: bigint; isLeader: boolean }> {
-    const status = await callOnce(this.clientPort, methods.status, {});
-    const header = status['header'] as { member_id: bigint; cluster_id: bigint };
-    const isLeader = header.member_id === status['leader'];
-    return { id: header.member_id, clusterId: header.cluster_id, isLeader };
   }
 }
 
@@ -59,20 +39,24 @@ export class Replicas {
   /** Those that discovery shows. */
   all: Replica[] = [];
   readonly directory = mkdtempSync(join(tmpdir(), 'raftkv-replicas-'));
-  readonly clientPorts: number[] = [];
+  readonly #clientPorts: number[] = [];
   readonly #created: Replica[] = [];
 
-  private constructor(private readonly flags: readonly string[]) {}
+  private constructor(
+    private readonly t: TestContext,
+    private readonly flags: readonly string[],
+  ) {}
 
   /** Without replicas. Everything is removed after the test. */
   static async prepare(t: TestContext, flags: readonly string[] = []): Promise<Replicas> {
-    const replicas = new Replicas(flags);
+    const replicas = new Replicas(t, flags);
     t.after(async () => {
       await Promise.all(replicas.#created.map((replica) => replica.kill()));
       rmSync(replicas.directory, { recursive: true, force: true });
     });
     createPeerSecret(join(replicas.directory, 'secret'));
-    while (replicas.clientPorts.length < CLIENT_PORTS) replicas.clientPorts.push(await freePort());
+    while (replicas.#clientPorts.length < CLIENT_PORTS)
+      replicas.#clientPorts.push(await freePort());
     return replicas;
   }
 
@@ -89,7 +73,7 @@ export class Replicas {
     while (created.length < count) {
       const name = `r${this.#created.length + 1}`;
       const isFree = (port: number) => !this.all.some(({ clientPort }) => clientPort === port);
-      const port = this.clientPorts.find(isFree) ?? (await freePort());
+      const port = this.#clientPorts.find(isFree) ?? (await freePort());
       const dataDir = join(this.directory, name);
       const replica = new Replica(name, port, dataDir, 'raftkv', [
         `--name=${name}`,
@@ -130,20 +114,16 @@ export class Replicas {
     this.all = this.all.filter((replica) => !replicas.includes(replica));
   }
 
-  async leader(): Promise<Replica> {
-    let leader: Replica | undefined;
-    await until('a replica leads', async () => {
-      for (leader of this.all) if ((await leader.status()).isLeader) return true;
-      return false;
-    });
-    return leader as Replica;
+  leader(): Promise<Replica> {
+    return findLeader(this.all);
   }
 
   /** The replicas that have a vote, as `asked` knows them. */
   async voters(asked: Replica): Promise<Replica[]> {
-    const { members } = await callOnce(asked.clientPort, methods.memberList, {});
-    const voters = (members as Decoded[]).filter(({ isLearner }) => isLearner !== true);
-    return this.all.filter(({ name }) => voters.some((voter) => voter['name'] === name));
+    const members = await listMembers(asked);
+    return this.all.filter(({ name }) =>
+      members.some((one) => one.name === name && !one.isLearner),
+    );
   }
 
   /** Waits until `count` members vote, all of them running, and all replicas are members. */
@@ -151,29 +131,32 @@ export class Replicas {
     const [asked] = this.all as [Replica];
     await asked.until(`knows ${count} running voters`, async () => {
       const ids = await Promise.all(this.all.map(async (replica) => (await replica.status()).id));
-      const { members } = await callOnce(asked.clientPort, methods.memberList, {});
-      const voters = (members as Decoded[]).filter(({ isLearner }) => isLearner !== true);
+      const members = await listMembers(asked);
+      const voters = members.filter(({ isLearner }) => !isLearner);
       const isAt = ({ peerUrl }: Replica, place: number) =>
-        (members as Decoded[]).some(
-          ({ ID, peerURLs }) => ID === ids[place] && (peerURLs as string[])[0] === peerUrl,
-        );
+        members.some(({ ID, peerURLs }) => ID === ids[place] && peerURLs[0] === peerUrl);
       return (
         voters.length === count &&
-        voters.every(({ ID }) => ids.includes(ID as bigint)) &&
+        voters.every(({ ID }) => ids.includes(ID)) &&
         this.all.every(isAt)
       );
     });
   }
 
-  connect(): Promise<Coordinator> {
-    const endpoints = this.clientPorts.map((port) => `127.0.0.1:${port}`);
-    return connect({ endpoints, defaultTimeoutMs: 60_000, closeGraceMs: 0 });
+  /** Its clients end with the test. */
+  async startIncrements(): Promise<Increments> {
+    const endpoints = this.#clientPorts.map((port) => `127.0.0.1:${port}`);
+    const increments = await Increments.start({ endpoints });
+    this.t.after(() => increments.close());
+    return increments;
   }
 }
 
-export type Three = [Replica, Replica, Replica];
+async function listMembers(asked: Replica): Promise<ListedMember[]> {
+  return (await asked.call(methods.memberList))['members'] as ListedMember[];
+}
 
-const options = { timeout: TEST_TIMEOUT_MS, skip: !isInstalled('raftkv') && 'needs npm run build' };
+export type Three = [Replica, Replica, Replica];
 
 /**
  * A test that shows the logs of its replicas when it fails.
@@ -186,102 +169,19 @@ export function scenario(
   run: (replicas: Replicas, t: TestContext) => Promise<void>,
   skip: string | false = false,
 ): void {
-  test(title, { ...options, skip: options.skip || skip }, async (t) => {
-    const replicas = await Replicas.prepare(t, flags);
-    await run(replicas, t).catch((thrown: unknown) => {
-      throw new Error(`${String(thrown)}\nAll replicas:\n${replicas.log}`, { cause: thrown });
-    });
-  });
+  test(
+    title,
+    { timeout: TEST_TIMEOUT_MS, skip: isBuilt ? skip : 'needs npm run build' },
+    async (t) => {
+      const replicas = await Replicas.prepare(t, flags);
+      await run(replicas, t).catch((thrown: unknown) => {
+        throw new Error(`${String(thrown)}\nAll replicas:\n${replicas.log}`, { cause: thrown });
+      });
+    },
+  );
 }
 
 export async function loseVolume(replica: Replica): Promise<void> {
   await replica.kill();
   rmSync(replica.dataDir, { recursive: true });
-}
-
-/** How long a client holds the lock. It leaves CPU time for the replicas. */
-const PAUSE_MS = 60;
-const LOCK = { ttlMs: 120_000 };
-
-/**
- * Two clients that increment a counter under a lock, with a read and a write. An increment is lost
- * if both hold the lock, or if the cluster forgets a write.
- */
-export class Increments {
-  #count = 0;
-  #lastAt = performance.now();
-  #longestPauseMs = 0;
-  #lastToken = 0;
-  #isOver = false;
-  #failure: Error | null = null;
-  readonly #clients: Promise<unknown>;
-
-  private constructor(
-    private readonly t: TestContext,
-    private readonly coordinators: readonly [Coordinator, Coordinator],
-  ) {
-    this.#clients = Promise.all(coordinators.map((one) => this.#run(one))).catch(
-      (thrown: Error) => (this.#failure = thrown),
-    );
-    t.after(async () => {
-      this.#isOver = true;
-      await Promise.all(coordinators.map((one) => one.close()));
-    });
-  }
-
-  static async start(t: TestContext, replicas: Replicas): Promise<Increments> {
-    return new Increments(t, [await replicas.connect(), await replicas.connect()]);
-  }
-
-  /** Runs a step, waits for further increments, and reports the longest pause. */
-  async during(what: string, step: () => Promise<unknown>): Promise<void> {
-    this.#longestPauseMs = 0;
-    await step();
-    const wanted = this.#count + 4;
-    await until(`the clients go on after ${what}`, () => {
-      if (this.#failure) throw this.#failure;
-      return this.#count >= wanted;
-    });
-    this.t.diagnostic(`${what}: longest pause ${Math.round(this.#longestPauseMs)} ms`);
-  }
-
-  /** Stops the clients, and checks that no increment was lost or doubled. */
-  async verify(): Promise<void> {
-    this.#isOver = true;
-    await this.#clients;
-    if (this.#failure) throw this.#failure;
-    assert.equal(Number((await this.coordinators[0].get('counter'))?.value), this.#count);
-    await Promise.all(this.coordinators.map((one) => one.close()));
-  }
-
-  async #run(coordinator: Coordinator): Promise<void> {
-    while (!this.#isOver) {
-      const lock = await coordinator.lock('counter-lock', LOCK);
-      assert.ok(lock.token > this.#lastToken, 'fencing tokens rise');
-      this.#lastToken = lock.token;
-      const value = Number((await coordinator.get('counter'))?.value ?? 0);
-      assert.equal(value, this.#count);
-      await untilApplied(() => coordinator.put('counter', String(value + 1)));
-      this.#count++;
-      const now = performance.now();
-      this.#longestPauseMs = Math.max(this.#longestPauseMs, now - this.#lastAt);
-      this.#lastAt = now;
-      await sleep(PAUSE_MS);
-      await lock.release();
-      // A release gives up while all members are down, and the lock would stay for its TTL.
-      await untilApplied(() => coordinator.delete(lock.key));
-    }
-  }
-}
-
-/** The outcome of a write is unknown if its member is killed. The lock allows a repetition. */
-async function untilApplied(write: () => Promise<unknown>): Promise<void> {
-  for (;;) {
-    try {
-      await write();
-      return;
-    } catch (thrown) {
-      if ((thrown as { maybeApplied?: boolean }).maybeApplied !== true) throw thrown;
-    }
-  }
 }

@@ -6,15 +6,15 @@ import { methods } from '../wire/etcd-messages.js';
 import type { Decoded } from '../wire/protobuf.js';
 import { callOnce } from './harness.js';
 import { freePort } from './ports.js';
-import { Increments, loseVolume, type Replica, scenario, type Three } from './replicas.js';
+import { loseVolume, type Replica, scenario, type Three } from './replicas.js';
 
-scenario('replicas with persistent directories need no manual step', [], async (replicas, t) => {
+scenario('replicas with persistent directories need no manual step', [], async (replicas) => {
   const initialMembers = await replicas.add(3);
   for (const { clientPort } of initialMembers) {
     const { header } = await callOnce(clientPort, methods.range, { key: 'any', revision: 1n });
     assert.equal((header as Decoded)['revision'], 1n);
   }
-  const clients = await Increments.start(t, replicas);
+  const clients = await replicas.startIncrements();
 
   await clients.during('3 to 7', () => replicas.add(4));
   await replicas.hasVoters(3);
@@ -66,9 +66,9 @@ scenario('replicas with persistent directories need no manual step', [], async (
 scenario(
   'replicas with temporary directories are deployed and scaled',
   ['--leave-on-stop'],
-  async (replicas, t) => {
+  async (replicas) => {
     await replicas.add(3);
-    const clients = await Increments.start(t, replicas);
+    const clients = await replicas.startIncrements();
 
     await clients.during('a deploy with a spare replica', async () => {
       for (const old of [...replicas.all]) {
@@ -101,52 +101,42 @@ scenario(
   },
 );
 
-scenario(
-  'a fixed cluster changes over, and then survives new addresses',
-  [],
-  async (replicas, t) => {
-    const all = (await replicas.create(3)) as Three;
-    const initialCluster = all.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+scenario('a fixed cluster changes over, and then survives new addresses', [], async (replicas) => {
+  const all = (await replicas.create(3)) as Three;
+  const initialCluster = all.map(({ name, peerUrl }) => `${name}=${peerUrl}`).join();
+  for (const replica of all) {
+    replica.start([`--initial-cluster=${initialCluster}`, `--listen-peer-urls=${replica.peerUrl}`]);
+  }
+  await Promise.all(all.map((replica) => replica.ready()));
+  const idsOfAll = () => Promise.all(all.map(async (replica) => (await replica.status()).id));
+  const ids = await idsOfAll();
+  const clients = await replicas.startIncrements();
+
+  await clients.during('a rolling restart with --join and new addresses', async () => {
     for (const replica of all) {
-      replica.start([
-        `--initial-cluster=${initialCluster}`,
-        `--listen-peer-urls=${replica.peerUrl}`,
-      ]);
+      assert.equal(await replica.terminate(), 0);
+      replica.peerPort = await freePort();
+      await replicas.run([replica]);
     }
-    await Promise.all(all.map((replica) => replica.ready()));
-    const idsOfAll = () => Promise.all(all.map(async (replica) => (await replica.status()).id));
-    const ids = await idsOfAll();
-    const clients = await Increments.start(t, replicas);
+  });
+  await replicas.hasVoters(3);
 
-    await clients.during('a rolling restart with --join and new addresses', async () => {
-      for (const replica of all) {
-        assert.equal(await replica.terminate(), 0);
-        replica.peerPort = await freePort();
-        await replicas.run([replica]);
-      }
-    });
-    await replicas.hasVoters(3);
+  await clients.during('a restart of all, two of them with the address of the other', async () => {
+    await Promise.all(all.map((replica) => replica.kill()));
+    const [a, b, c] = all;
+    [a.peerPort, b.peerPort, c.peerPort] = [b.peerPort, a.peerPort, await freePort()];
+    await replicas.run(all);
+  });
+  await replicas.hasVoters(3);
+  assert.deepEqual(await idsOfAll(), ids);
 
-    await clients.during(
-      'a restart of all, two of them with the address of the other',
-      async () => {
-        await Promise.all(all.map((replica) => replica.kill()));
-        const [a, b, c] = all;
-        [a.peerPort, b.peerPort, c.peerPort] = [b.peerPort, a.peerPort, await freePort()];
-        await replicas.run(all);
-      },
-    );
-    await replicas.hasVoters(3);
-    assert.deepEqual(await idsOfAll(), ids);
-
-    await clients.during('a replacement', async () => {
-      await replicas.add(1);
-      await replicas.remove([all[0]]);
-    });
-    await replicas.hasVoters(3);
-    await clients.verify();
-  },
-);
+  await clients.during('a replacement', async () => {
+    await replicas.add(1);
+    await replicas.remove([all[0]]);
+  });
+  await replicas.hasVoters(3);
+  await clients.verify();
+});
 
 scenario(
   'a replica warns of members that its --join lacks, and reads --join and --voters again',

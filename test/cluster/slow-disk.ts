@@ -1,10 +1,7 @@
-import { spawnSync } from 'node:child_process';
 import { renameSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
+import { missing, shell } from '../clients/programs.js';
 import type { Replica, Replicas } from './replicas.js';
-
-const SOURCE = fileURLToPath(new URL('slow-disk.c', import.meta.url));
 
 /** Longer than any test. */
 export const FOR_EVER_MS = 1e9;
@@ -14,30 +11,23 @@ export const FAILING = -1;
 
 /** Why no disk can be made slow here; false if it can. */
 export function whyNoSlowDisk(): string | false {
-  const hasCompiler = process.platform === 'linux' && spawnSync('cc', ['--version']).status === 0;
-  return !hasCompiler && 'needs Linux and a C compiler';
+  return process.platform === 'linux' ? missing('cc') : 'needs Linux';
 }
 
 /** Starts replicas whose disks obey `delaySyncs`, and waits until they are ready. */
 export async function addWithSlowDisks(replicas: Replicas, count: number): Promise<Replica[]> {
   const library = join(replicas.directory, 'slow-disk.so');
-  const { status, stderr } = spawnSync('cc', ['-shared', '-fPIC', '-o', library, SOURCE]);
-  if (status !== 0) throw new Error(`failed to compile ${SOURCE}: ${stderr.toString()}`);
+  await shell(`cc -shared -fPIC -o ${library} test/cluster/slow-disk.c`);
   const added = await replicas.create(count);
   for (const replica of added) {
-    replica.under = ['env', `LD_PRELOAD=${library}`, `SLOW_DISK=${delayFileOf(replica)}`];
+    replica.under = ['env', `LD_PRELOAD=${library}`, `SLOW_DISK=${replica.dataDir}.delay`];
   }
   await replicas.run(added);
   return added;
 }
 
-/** Also for the syncs that are under way. The process goes on, and answers heartbeats. */
-export function delaySyncs(replica: Replica, ms: number): void {
-  const file = delayFileOf(replica);
-  writeFileSync(`${file}.new`, String(ms));
-  renameSync(`${file}.new`, file);
-}
-
-function delayFileOf({ dataDir }: Replica): string {
-  return `${dataDir}.delay`;
+/** Also for the syncs that are in flight. The process goes on, and answers heartbeats. */
+export function delaySyncs({ dataDir }: Replica, ms: number): void {
+  writeFileSync(`${dataDir}.new`, String(ms));
+  renameSync(`${dataDir}.new`, `${dataDir}.delay`);
 }

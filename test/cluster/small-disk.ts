@@ -17,16 +17,12 @@ export class SmallDisk {
     return status === 0 ? new SmallDisk(path) : null;
   }
 
-  get freeBytes(): number {
-    const { bavail, bsize } = statfsSync(this.path);
-    return bavail * bsize;
-  }
-
   /** Fills the disk with a file until only this much is free. */
   fillUp(freeBytes: number): void {
     this.makeRoom();
+    const { bavail, bsize } = statfsSync(this.path);
     try {
-      writeFileSync(this.#filler, Buffer.alloc(Math.max(0, this.freeBytes - freeBytes)));
+      writeFileSync(this.#filler, Buffer.alloc(Math.max(0, bavail * bsize - freeBytes)));
     } catch (error) {
       // The member has used some of the space meanwhile, so the disk is full.
       if ((error as NodeJS.ErrnoException).code !== 'ENOSPC') throw error;

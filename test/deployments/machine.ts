@@ -1,14 +1,10 @@
 // A machine with systemd as its first process: a container of systemd-nspawn with the /usr of this
 // machine, read-only, and with an /etc, a /var and a network of its own.
-import assert from 'node:assert/strict';
-import { type ChildProcess, spawn } from 'node:child_process';
-import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
-import * as fs from 'node:fs';
-import { basename, dirname, join } from 'node:path';
-import { run } from '../clients/programs.js';
-import type { PodNetwork } from './kubernetes/network.js';
-import { eventually, PROJECT } from './support.js';
+import { existsSync, readFileSync } from 'node:fs';
+import { basename, join } from 'node:path';
+import { type Running, startLogged } from '../cli/processes.js';
+import { eventually, PROJECT, run, shell } from '../clients/programs.js';
+import type { Host, Sandbox } from '../names/sandbox.js';
 
 const PATH = '/opt/raftkv/bin:/usr/sbin:/usr/bin';
 const COMMAND_TIMEOUT_MS = 120_000;
@@ -16,65 +12,50 @@ const COMMAND_TIMEOUT_MS = 120_000;
 export class Machine {
   /** The root directory of the machine. */
   readonly root: string;
-  readonly #cgroups: readonly string[];
-  #nspawn: ChildProcess | null = null;
-  #pid = '';
+  /** Separated by spaces. */
+  readonly #cgroups: string;
+  #nspawn?: Running;
+  #pid = 0;
 
-  /** @param hosts the content of /etc/hosts */
-  constructor(
-    readonly host: string,
+  private constructor(
+    readonly name: string,
     folder: string,
-    private readonly network: PodNetwork,
-    hosts: string,
+    private readonly host: Host,
   ) {
-    this.root = join(folder, host);
-    this.#cgroups = ownCgroups().map((path) => join(path, `${basename(folder)}-${host}`));
-    for (const path of ['usr', 'root', 'etc/systemd/system', 'var/log/journal']) {
-      fs.mkdirSync(join(this.root, path), { recursive: true });
-    }
-    for (const name of ['bin', 'sbin', 'lib', 'lib64']) {
-      fs.symlinkSync(`usr/${name}`, join(this.root, name));
-    }
-    this.write('/etc/os-release', fs.readFileSync('/etc/os-release'));
-    // Without it, systemd would enable all services in /usr.
-    this.write('/etc/machine-id', `${randomBytes(16).toString('hex')}\n`);
-    this.write('/etc/hosts', `127.0.0.1 localhost\n${hosts}`);
+    this.root = join(folder, name);
+    this.#cgroups = ownCgroups()
+      .map((path) => `${path}/${basename(folder)}-${name}`)
+      .join(' ');
   }
 
-  write(path: string, content: string | Buffer): void {
-    fs.mkdirSync(dirname(join(this.root, path)), { recursive: true });
-    fs.writeFileSync(join(this.root, path), content);
+  /** The other machines find it in DNS. */
+  static async create(name: string, sandbox: Sandbox): Promise<Machine> {
+    const host = await sandbox.addDualStackHost();
+    sandbox.dns.records.set(name, [host.ipv4]);
+    const machine = new Machine(name, sandbox.folder, host);
+    // Without a machine id, systemd would enable all services in /usr.
+    await shell(`mkdir ${machine.root}; cd ${machine.root}
+      mkdir -p usr root etc/systemd/system var/log/journal
+      ln -s usr/bin usr/sbin usr/lib usr/lib64 .
+      cp /etc/os-release /etc/hosts /etc/resolv.conf etc
+      systemd-id128 new >etc/machine-id`);
+    return machine;
   }
 
   /** Resolves when systemd takes commands. */
   async boot(): Promise<void> {
-    for (const cgroup of this.#cgroups) fs.mkdirSync(cgroup);
-    const enter = this.#cgroups.map((cgroup) => `echo $$ > ${cgroup}/cgroup.procs && `).join('');
-    const flags = [
-      '--boot',
-      `--directory=${this.root}`,
-      `--machine=${this.host}`,
-      `--network-namespace-path=${this.network.namespace}`,
-      '--bind-ro=/usr',
-      `--bind-ro=${PROJECT}:/opt/raftkv`,
-      '--register=no',
-      '--keep-unit',
-      '--link-journal=no',
-      '--console=passive',
-      '--resolv-conf=off',
-      '--timezone=off',
-      'systemd.unit=multi-user.target',
-    ];
-    const log = fs.openSync(`${this.root}.log`, 'a');
-    const script = `${enter}exec systemd-nspawn "$@"`;
-    this.#nspawn = spawn('sh', ['-c', script, 'sh', ...flags], { stdio: ['ignore', log, log] });
-    const { pid } = this.#nspawn;
+    const script = `for group in ${this.#cgroups}; do mkdir $group; echo $$ >$group/cgroup.procs; done
+      exec systemd-nspawn --boot --directory=${this.root} --machine=${this.name} \\
+        --network-namespace-path=${this.host.namespace} \\
+        --bind-ro=/usr --bind-ro='${PROJECT}:/opt/raftkv' --register=no --keep-unit \\
+        --link-journal=no --console=passive --resolv-conf=off --timezone=off \\
+        systemd.unit=multi-user.target`;
+    const nspawn = startLogged(`${this.root}.log`, ['sh', '-ec', script]);
+    this.#nspawn = nspawn;
     await eventually(async () => {
-      if (this.#nspawn?.exitCode !== null) return;
-      this.#pid = (await run('pgrep', [`--parent=${pid}`, '--exact', 'systemd'])).trim();
+      this.#pid = Number(await shell(`pgrep --parent=${nspawn.pid} --exact systemd`));
       await this.sh('systemctl is-active basic.target');
     });
-    assert.equal(this.#nspawn.exitCode, null, fs.readFileSync(`${this.root}.log`, 'utf8'));
   }
 
   /** Runs a script as root, up to its first error. Resolves to its output, trimmed. */
@@ -86,24 +67,19 @@ export class Machine {
 
   /** Kills all processes of the machine at once, as a power failure does. */
   async kill(): Promise<void> {
-    if (this.#nspawn?.exitCode === null && this.#pid !== '') {
-      const ended = once(this.#nspawn, 'exit');
-      process.kill(Number(this.#pid), 'SIGKILL');
-      await ended;
-    }
-    this.#nspawn = null;
-    for (const cgroup of this.#cgroups.filter((path) => fs.existsSync(path))) {
-      await run('find', [cgroup, '-depth', '-type', 'd', '-delete']);
-    }
+    if (!this.#nspawn?.isRunning) return;
+    await shell(`pkill -KILL --parent=${this.#nspawn.pid}`);
+    await this.#nspawn.ended;
+    await shell(`find ${this.#cgroups} -depth -type d -delete`);
   }
 }
 
 /** The control groups of this process that systemd manages, in version 1 or 2. */
 function ownCgroups(): string[] {
-  const own = fs.readFileSync('/proc/self/cgroup', 'utf8');
+  const own = readFileSync('/proc/self/cgroup', 'utf8');
   const unified = /^0::(.*)/m.exec(own)?.[1] ?? '';
   const named = /name=systemd:(.*)/.exec(own)?.[1] ?? '';
   return [`systemd${named}`, `unified${unified}`, unified]
     .map((path) => join('/sys/fs/cgroup', path))
-    .filter((path) => fs.existsSync(join(path, 'cgroup.procs')));
+    .filter((path) => existsSync(join(path, 'cgroup.procs')));
 }

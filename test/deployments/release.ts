@@ -1,74 +1,102 @@
+// Importing this file starts Kubernetes.
 import assert from 'node:assert/strict';
-import type { Kubernetes } from './kubernetes/cluster.js';
-import type { PodWorker } from './kubernetes/kubelet.js';
-import { assertMembers, eventually, type MemberStatus } from './support.js';
+import { after, before } from 'node:test';
+import { eventually } from '../clients/programs.js';
+import type { Increments } from '../cluster/workloads.js';
+import { api } from './kubernetes/cluster.js';
+import { failures, findPod, type PodWorker, startNodes } from './kubernetes/kubelet.js';
+import { serveServices } from './kubernetes/network.js';
+import { assertMembers, type Exec, type Members, testUnderLoad } from './support.js';
+
+await serveServices();
+await startNodes();
 
 /** An installation of the chart, in a namespace of its own. The release is called `raftkv`. */
 export class Release {
-  readonly #kubernetes: Kubernetes;
-
   /** @param name of the StatefulSet */
   constructor(
-    kubernetes: Kubernetes,
     readonly namespace: string,
     readonly name = 'raftkv',
-  ) {
-    this.#kubernetes = kubernetes;
+  ) {}
+
+  /** A release that runs during the tests of the current suite. */
+  static inSuite(namespace: string, install: (release: Release) => Promise<unknown>): Release {
+    const release = new Release(namespace);
+    before(async () => {
+      await api.run(`kubectl create namespace ${namespace}`);
+      await install(release);
+    });
+    after(() => release.run('kubectl scale statefulset,deployment --all --replicas=0'));
+    return release;
   }
 
-  /** Runs a command line of `helm` or `kubectl` in the namespace. */
+  /** Runs a command line that ends with `helm` or `kubectl`, in the namespace. */
   run(command: string): Promise<string> {
-    return this.#kubernetes.run(`${command} --namespace=${this.namespace}`);
+    return api.run(`${command} --namespace=${this.namespace}`);
   }
 
-  install(flags = ''): Promise<string> {
-    return this.run(`helm install raftkv config/helm --create-namespace ${flags}`);
+  /** Installs the chart, or upgrades it with further values. */
+  set(values: string): Promise<string> {
+    return this.run(
+      `helm upgrade --install raftkv config/helm --reset-then-reuse-values --set=${values}`,
+    );
   }
 
-  upgrade(flags: string): Promise<string> {
-    return this.run(`helm upgrade raftkv config/helm --reset-then-reuse-values ${flags}`);
+  /** Sets each of these numbers of replicas in turn, and waits for it. */
+  async scale(...steps: number[]): Promise<void> {
+    for (const replicas of steps) {
+      await this.set(`replicas=${replicas}`);
+      await this.settled(replicas);
+    }
   }
 
-  /** Stops all pods. Their volumes remain. */
-  async stop(): Promise<void> {
-    await this.upgrade('--set replicas=0');
-    await this.#awaitPods([]);
+  /** A pod by the end of its name: its number, or `updater`. */
+  pod(suffix: number | 'updater'): PodWorker {
+    return findPod(this.namespace, `${this.name}-${suffix}`);
   }
 
-  pod(name: string): PodWorker {
-    return this.#kubernetes.kubelet.pod(this.namespace, name);
+  /** The first three. */
+  get pods(): PodWorker[] {
+    return [0, 1, 2].map((number) => this.pod(number));
   }
 
-  get updater(): PodWorker {
-    return this.pod(`${this.name}-updater`);
+  /** Runs a command line in the first pod. */
+  readonly exec: Exec = (line) => this.pod(0).exec(line);
+
+  /** A test that changes the release while clients use its service. */
+  change(title: string, change: (increments: Increments) => Promise<void>): void {
+    testUnderLoad(title, { endpoints: [`raftkv.${this.namespace}.svc:2379`] }, change);
   }
 
-  /** Waits until so many pods are up to date and ready, and are the only members. */
-  async settled(replicas: number, voters = 3): Promise<readonly MemberStatus[]> {
+  /**
+   * Waits until so many pods are up to date and ready, and are the only members.
+   *
+   * @param mayHaveFailed matches the names of the pods whose containers may have failed
+   */
+  async settled(
+    replicas = 3,
+    voters = Math.min(replicas, 3),
+    mayHaveFailed = /^$/,
+  ): Promise<Members> {
     const names = Array.from({ length: replicas }, (_, place) => `${this.name}-${place}`);
     await this.run(`kubectl rollout status deployment/${this.name}-updater --timeout=5m`);
-    await this.#awaitPods(names);
-    const status = () => this.pod(`${this.name}-0`).exec('raftkv', 'status', '-w=json');
-    const members = await eventually(async () => assertMembers(await status(), names, voters));
-    assert.deepEqual(this.#kubernetes.kubelet.takeFailures(), []);
+    const members = await eventually(async () => {
+      // One updater, and the members.
+      const pods = await this.run('kubectl get pods --output=name');
+      assert.equal(pods.split(`/${this.name}-`).length - 1, 1 + replicas, pods);
+      return assertMembers(this.exec, names, voters);
+    });
+    for (const failure of failures.splice(0)) assert.match(failure, mayHaveFailed);
     return members;
   }
 
   /** The pods fail at the same moment, and return with empty volumes. */
-  async loseVolumes(...pods: string[]): Promise<void> {
-    const old = pods.map((pod) => this.pod(pod));
-    await Promise.all(old.map((pod) => pod.kill({ restarts: false })));
-    const claims = pods.map((pod) => `data-${pod}`);
-    await this.run(`kubectl delete persistentvolumeclaim --wait=false ${claims.join(' ')}`);
-    await this.run(`kubectl delete pod ${pods.join(' ')}`);
-    await eventually(() => assert.ok(pods.every((pod) => !old.includes(this.pod(pod)))));
-  }
-
-  #awaitPods(names: readonly string[]): Promise<void> {
-    return eventually(async () => {
-      const listed = await this.run('kubectl get pods --output=jsonpath={.items[*].metadata.name}');
-      const own = listed.match(RegExp(`(?<!\\S)${this.name}-\\d+(?!\\S)`, 'g')) ?? [];
-      assert.deepEqual([...own], names);
-    });
+  async loseVolumes(...numbers: number[]): Promise<void> {
+    const old = numbers.map((number) => this.pod(number));
+    await Promise.all(old.map((pod) => pod.kill()));
+    const names = (prefix: string) => numbers.map((number) => `${prefix}-${number}`).join(' ');
+    await this.run(`kubectl delete persistentvolumeclaim --wait=false ${names('data-raftkv')}`);
+    await this.run(`kubectl delete pod ${names('raftkv')}`);
+    await eventually(() => assert.ok(numbers.every((number) => !old.includes(this.pod(number)))));
   }
 }

@@ -1,64 +1,77 @@
 import assert from 'node:assert/strict';
-import { setTimeout as sleep } from 'node:timers/promises';
-import { fileURLToPath } from 'node:url';
+import { test } from 'node:test';
+import type { ConnectOptions } from '../../src/client.js';
+import { eventually } from '../clients/programs.js';
+import { Increments } from '../cluster/workloads.js';
 
-export const PROJECT = fileURLToPath(new URL('../..', import.meta.url));
-
-const TIMEOUT_MS = 300_000;
-const POLL_MS = 1000;
-
-/** Repeats `attempt` until it succeeds. After five minutes, rejects with its last error. */
-export async function eventually<T>(attempt: () => T | Promise<T>): Promise<T> {
-  const deadline = performance.now() + TIMEOUT_MS;
-  for (;;) {
-    try {
-      return await attempt();
-    } catch (thrown) {
-      if (performance.now() > deadline) throw thrown;
-    }
-    await sleep(POLL_MS);
-  }
-}
-
-/** A row of `raftkv status -w json`. */
-export interface MemberStatus {
+/** The rows of `raftkv status -w json`. */
+export type Members = readonly {
   readonly member: string;
   readonly id: string;
   readonly role: string;
   readonly isLearner: boolean;
   readonly zone: string;
-}
+}[];
+
+/** Runs a command line where a member runs. */
+export type Exec = (line: string) => Promise<string>;
 
 /**
  * Asserts that the cluster consists of members with these names, that all answer, and that `voters`
  * of them vote. Members with volumes remain learners for minutes after a scale-down: these are left
  * out.
- *
- * @param status the output of `raftkv status -w json`
  */
-export function assertMembers(
-  status: string,
+export async function assertMembers(
+  exec: Exec,
   names: readonly string[],
-  voters: number,
-): readonly MemberStatus[] {
-  const members = (JSON.parse(status) as { members: MemberStatus[] }).members.filter(
+  voters = 3,
+): Promise<Members> {
+  const status = await exec('raftkv status -w json');
+  const members = (JSON.parse(status) as { members: Members }).members.filter(
     ({ member, role, isLearner }) => names.includes(member) || role !== 'unreachable' || !isLearner,
   );
-  const listed = members.map(({ member }) => member);
   const count = (wanted: string) => members.filter(({ role }) => role === wanted).length;
-  assert.deepEqual(listed, names, status);
   assert.deepEqual(
-    [count('leader'), count('follower'), count('learner')],
-    [1, voters - 1, names.length - voters],
+    [members.map(({ member }) => member), count('leader'), count('follower'), count('learner')],
+    [names, 1, voters - 1, names.length - voters],
     status,
   );
   return members;
 }
 
-export const idsOf = (members: readonly MemberStatus[]): string[] => members.map(({ id }) => id);
+export function leaderOf(members: Members): string {
+  return members.find(({ role }) => role === 'leader')?.member ?? assert.fail('no leader');
+}
 
-export function leaderOf(members: readonly MemberStatus[]): string {
-  const leader = members.find(({ role }) => role === 'leader');
-  assert.ok(leader);
-  return leader.member;
+/** Asserts that exactly the members with these names have a new id. */
+export function assertReplaced(earlier: Members, now: Members, ...names: string[]): void {
+  const replaced = now.filter(({ id }) => !earlier.some((one) => one.id === id));
+  assert.deepEqual(
+    replaced.map(({ member }) => member),
+    names,
+  );
+}
+
+/** A test that changes a cluster while clients increment a counter. */
+export function testUnderLoad(
+  title: string,
+  clients: ConnectOptions,
+  change: (increments: Increments) => Promise<void>,
+): void {
+  test(title, async (t) => {
+    const increments = await Increments.start(clients);
+    t.after(() => increments.close());
+    await increments.during(title, () => change(increments));
+    await increments.verify();
+  });
+}
+
+/** Writes a key, waits for a backup with it, and expects it back after `loseAllData`. */
+export async function assertReturnsFromBackup(exec: Exec, loseAllData: () => Promise<unknown>) {
+  const [revision] = /(?<="revision": ?)\d+/.exec(await exec('raftkv put saved yes -w json')) ?? [];
+  await eventually(async () =>
+    assert.match(await exec('ls /backups'), RegExp(`-r${revision}.db$`, 'm')),
+  );
+  await loseAllData();
+  assert.equal(await exec('raftkv get saved'), 'saved\nyes\n');
 }

@@ -1,15 +1,14 @@
-import { cpSync, mkdirSync, writeFileSync } from 'node:fs';
+import { cpSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { stringify } from 'yaml';
-import { PROJECT } from './support.js';
+import { PROJECT, workFolder } from '../clients/programs.js';
 
 /**
  * Writes a chart that contains ours under the aliases `locks`, `appConfig` and `unused`, and
  * returns its folder.
  */
-export function writeUmbrella(parent: string, values: object): string {
-  const folder = join(parent, 'umbrella');
-  mkdirSync(folder);
+export function writeUmbrella(values: object): string {
+  const folder = workFolder('umbrella');
   cpSync(join(PROJECT, 'config/helm'), join(folder, 'charts/raftkv'), { recursive: true });
   const dependencies = ['locks', 'appConfig', 'unused'].map((alias) => ({
     name: 'raftkv',

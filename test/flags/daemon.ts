@@ -1,9 +1,8 @@
-import { mkdtempSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
 import { join } from 'node:path';
-import { after, afterEach } from 'node:test';
+import { afterEach } from 'node:test';
 import { Running } from '../cli/processes.js';
-import { isBuilt } from '../cli/raftkv.js';
+import { type Environment, isBuilt } from '../cli/raftkv.js';
+import { workFolder } from '../clients/programs.js';
 import { freePort } from '../cluster/ports.js';
 
 export { raftkv } from '../cli/raftkv.js';
@@ -11,68 +10,56 @@ export { raftkv } from '../cli/raftkv.js';
 /** Options of tests that need the built program. The timeout is only for a test that hangs. */
 export const options = { skip: !isBuilt && 'build it first: npm run build', timeout: 300_000 };
 
-/** A cluster with one member. */
-export interface Lone {
-  readonly name: string;
-  readonly client: number;
-  readonly peer: number;
-  readonly dataDir: string;
-  readonly endpoint: string;
-  /** The arguments of `raftkv server`. */
-  readonly args: readonly string[];
-}
+/** A cluster with one member. `args` are those of `raftkv server`. */
+export type Lone = Awaited<ReturnType<ReturnType<typeof daemons>['place']>>;
 
 /** For one test file: a temporary folder, and processes that are killed after each test. */
 export function daemons() {
-  const folder = mkdtempSync(join(tmpdir(), 'raftkv-flags-'));
+  const folder = workFolder('flags');
   const running: Running[] = [];
   afterEach(async () => {
     for (const one of running.splice(0)) await one.kill();
   });
-  after(() => rmSync(folder, { recursive: true, force: true }));
 
-  const start = (
-    args: readonly string[],
-    environment: Readonly<Record<string, string>> = {},
-  ): Running => {
+  function start(args: readonly string[], environment?: Environment): Running {
     const started = new Running(args, environment);
     running.push(started);
     return started;
-  };
-  return {
-    folder,
-    start,
-    /** Reserves ports for a member without starting it. */
-    place: async (name: string): Promise<Lone> => {
-      const [client, peer] = [await freePort(), await freePort()];
-      const dataDir = join(folder, name);
-      const args = [
-        'server',
-        `--name=${name}`,
-        `--data-dir=${dataDir}`,
-        `--listen-client-urls=http://127.0.0.1:${client}`,
-        `--listen-peer-urls=http://127.0.0.1:${peer}`,
-      ];
-      return { name, client, peer, dataDir, endpoint: `http://127.0.0.1:${client}`, args };
-    },
-    /** Starts a member and waits until it serves. */
-    serving: async (
-      { args }: Lone,
-      more: readonly string[] = [],
-      environment: Readonly<Record<string, string>> = {},
-    ): Promise<Running> => {
-      const member = start([...args, ...more], environment);
-      await member.said(/ready to serve client requests/);
-      return member;
-    },
-  };
+  }
+
+  /** Reserves ports for a member without starting it. */
+  async function place(name: string) {
+    const [client, peer] = [await freePort(), await freePort()];
+    const dataDir = join(folder, name);
+    const endpoint = `http://127.0.0.1:${client}`;
+    const args = [
+      'server',
+      `--name=${name}`,
+      `--data-dir=${dataDir}`,
+      `--listen-client-urls=${endpoint}`,
+      `--listen-peer-urls=http://127.0.0.1:${peer}`,
+    ];
+    return { name, client, peer, dataDir, endpoint, args };
+  }
+
+  /** Starts a member and waits until it serves. */
+  async function serving(
+    { args }: { args: readonly string[] },
+    more: readonly string[] = [],
+    environment?: Environment,
+  ): Promise<Running> {
+    const member = start([...args, ...more], environment);
+    await member.said(/ready to serve client requests/);
+    return member;
+  }
+
+  return { folder, start, place, serving };
 }
 
 /** The log lines with this message. */
 export function logLines(log: string, message: string): Record<string, unknown>[] {
-  return log
-    .split('\n')
-    .filter((line) => line.startsWith('{') && line.endsWith('}'))
+  const lines = log.match(/^\{.*\}$/gm) ?? [];
+  return lines
     .map((line) => JSON.parse(line) as Record<string, unknown>)
     .filter(({ msg }) => msg === message);
 }

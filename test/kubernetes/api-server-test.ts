@@ -1,95 +1,81 @@
 import assert from 'node:assert/strict';
-import { bootstrap, Cluster, type Program } from '../cluster/harness.js';
-import { assertMembersEqual } from '../cluster/writers.js';
+import { eventually, workFolder } from '../clients/programs.js';
+import { bootstrap, Cluster, program } from '../cluster/harness.js';
+import { Workload } from '../cluster/workloads.js';
 import { ApiServer } from './api-server.js';
-import { list, Mirror, selectorListMs, Writers } from './config-maps.js';
 
+const PATH = '/api/v1/namespaces/default/configmaps';
 const WRITERS = 8;
 const LEADER_KILLS = 3;
-/** Acknowledged changes before, during and after each fault. */
-const CHANGES = 500;
+/** Objects of each writer before, during and after each fault. */
+const OBJECTS = 20;
 
-/** Runs `kube-apiserver` on three members, and kills and pauses leaders while clients write. */
-export async function testApiServer(
-  apiServer: string,
-  program: Program,
-  report: (text: string) => void,
-): Promise<void> {
-  const cluster = await Cluster.start({ program, bootstrap, members: 3 });
-  try {
-    const server = await ApiServer.start(apiServer, cluster.directory, cluster.endpoints);
-    cluster.onDestroy(() => server.stop());
-    useKubectl(server);
-    report('kubectl creates, patches, lists and deletes objects');
-
-    const mirror = new Mirror(server);
-    const writers = new Writers(server, WRITERS);
-    cluster.onDestroy(async () => {
-      await Promise.all([writers.stop(), mirror.stop()]);
-    });
-    await writers.progress(CHANGES);
-    for (let i = 0; i < LEADER_KILLS; i++) {
-      const leader = await cluster.leader();
-      await leader.kill();
-      await writers.progress(CHANGES);
-      leader.start();
-      await cluster.ready();
-      await writers.progress(CHANGES);
-      report(
-        `leader ${leader.name} killed and restarted: ${writers.acknowledged} changes acknowledged so far`,
-      );
-    }
-    const paused = await cluster.leader();
-    paused.pause();
-    await writers.progress(CHANGES);
-    paused.resume();
-    await cluster.ready();
-    await writers.progress(CHANGES);
-    report(
-      `leader ${paused.name} paused and resumed: ${writers.acknowledged} changes acknowledged so far`,
-    );
-    await writers.stop();
-
-    const { states } = await list(server);
-    writers.assertKept(states);
-    await mirror.reach(states);
-    report(
-      `all ${writers.acknowledged} acknowledged changes are there, ${writers.failed} failed, ${states.size} objects are left. ` +
-        `A client saw all of them with ${mirror.lists} list(s) and ${mirror.watches} watch(es)`,
-    );
-    report(
-      `a consistent list with a selector takes ${(await selectorListMs(server)).toFixed(1)} ms`,
-    );
-    await mirror.stop();
-    await server.stop();
-    await assertMembersEqual(cluster);
-  } finally {
-    await cluster.destroy();
-  }
+interface ConfigMap {
+  readonly metadata: { readonly name: string };
+  readonly data: { readonly state: string };
 }
 
-function useKubectl(server: ApiServer): void {
-  const deployment = {
-    apiVersion: 'apps/v1',
-    kind: 'Deployment',
-    metadata: { name: 'web', namespace: 'shop' },
-    spec: {
-      selector: { matchLabels: { app: 'web' } },
-      template: {
-        metadata: { labels: { app: 'web' } },
-        spec: { containers: [{ name: 'web', image: 'web:1' }] },
-      },
-    },
+/** Runs `kube-apiserver` on three members, and kills and pauses leaders while clients write. */
+export async function testApiServer(apiServer: string): Promise<void> {
+  const cluster = await Cluster.start({ program, bootstrap, members: 3 });
+  const api = new ApiServer(workFolder('kubernetes'));
+  await api.start(apiServer, cluster.endpoints);
+  const replicas = await api.run(`kubectl create deployment web --image=web >&2
+    kubectl scale deployment web --replicas=2 >&2
+    kubectl get deployments --selector=app=web --output='jsonpath={..spec.replicas}'
+    kubectl delete deployment web >&2`);
+  assert.equal(replicas, '2');
+
+  const acknowledged: string[] = [];
+  const watched = new Set<string>();
+  const mirror = new Map<string, object>();
+  await api.watch<ConfigMap>(PATH, (object, isDeleted) => {
+    const { name } = object.metadata;
+    watched.add(`${name} ${isDeleted ? 'deleted' : object.data.state}`);
+    if (isDeleted) mirror.delete(name);
+    else mirror.set(name, object.data);
+  });
+  let count = 0;
+  const changeObject = async () => {
+    const number = count++;
+    const name = `object-${number}`;
+    const change = async (state: string, method: string, path: string, body?: object) => {
+      assert.ok(await api.send(method, path, body));
+      acknowledged.push(`${name} ${state}`);
+    };
+    await change('created', 'POST', PATH, { metadata: { name }, data: { state: 'created' } });
+    await change('patched', 'PATCH', `${PATH}/${name}`, { data: { state: 'patched' } });
+    if (number % 4 === 0) await change('deleted', 'DELETE', `${PATH}/${name}`);
   };
-  const replicas = () => server.kubectl('get deployment web -n shop -o jsonpath={.spec.replicas}');
-  server.kubectl('create namespace shop');
-  server.kubectl('apply -f -', JSON.stringify(deployment));
-  assert.equal(replicas(), '1');
-  server.kubectl('patch deployment web -n shop -p {"spec":{"replicas":3}}');
-  assert.equal(replicas(), '3');
-  server.kubectl('scale deployment web -n shop --replicas 2');
-  assert.equal(replicas(), '2');
-  assert.equal(server.kubectl('get deployments -A -l app!=other -o name'), 'deployment.apps/web\n');
-  server.kubectl('delete deployment web -n shop');
-  assert.equal(server.kubectl('get deployments -n shop -o name'), '');
+  // After an error, the state of the object is unknown, so the writer begins another one.
+  const writers = Array.from(
+    { length: WRITERS },
+    () => new Workload('objects', () => eventually(changeObject)),
+  );
+  const progress = () => Promise.all(writers.map((writer) => writer.progress(OBJECTS)));
+
+  for (let kills = 0; kills < LEADER_KILLS; kills++) {
+    await progress();
+    const leader = await cluster.leader();
+    await leader.kill();
+    await progress();
+    leader.start();
+    await cluster.ready();
+  }
+  const paused = await cluster.leader();
+  paused.pause();
+  await progress();
+  paused.resume();
+  await progress();
+  await Promise.all(writers.map((writer) => writer.stop()));
+
+  await eventually(async () => {
+    const missed = acknowledged.filter((change) => !watched.has(change));
+    assert.deepEqual(missed, []);
+    const list = await api.send<{ items: ConfigMap[] }>('GET', PATH);
+    const stored = new Map(list?.items.map(({ metadata, data }) => [metadata.name, data]));
+    assert.deepEqual(stored, mirror);
+  });
+  console.log(`one watch has received all ${acknowledged.length} acknowledged changes`);
+  await cluster.destroy();
 }

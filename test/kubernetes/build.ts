@@ -1,142 +1,77 @@
-import { execFile, spawn } from 'node:child_process';
-import {
-  cpSync,
-  existsSync,
-  mkdirSync,
-  readFileSync,
-  renameSync,
-  rmSync,
-  writeFileSync,
-} from 'node:fs';
-import { homedir } from 'node:os';
+// A Go module that builds Kubernetes, and its storage tests, changed so that they start any server.
+import assert from 'node:assert/strict';
+import { cpSync, existsSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { promisify } from 'node:util';
+import { CACHE, shell } from '../clients/programs.js';
 
-const MODULE = 'k8s.io/kubernetes';
-const STORAGE = 'pkg/storage';
+const VERSION = '1.37.3';
+/** Kubernetes 1.37.3 contains version 0.37.3 of its libraries. */
+const LIBRARY_VERSION = VERSION.replace(/^1/, 'v0');
 /**
  * Kubernetes embeds etcd through this package. A package beside the tests replaces it: see
  * embed/embed.go.
  */
-const ETCD = '"go.etcd.io/etcd/server/v3/embed"';
-const TEST_SERVER = `${STORAGE}/etcd3/testserver`;
+const ETCD = 'go.etcd.io/etcd/server/v3/embed';
+const TEST_SERVER = 'apiserver/pkg/storage/etcd3/testserver';
 
-/** For the storage tests, which use a changed copy of k8s.io/apiserver. */
-const TESTS_MOD = 'storage-tests.mod';
+const MODULE = join(CACHE, `kubernetes-v${VERSION}`);
+const inModule = (script: string) => shell(`export GOFLAGS=-mod=mod\n${script}`, { cwd: MODULE });
 
-/**
- * A module of Go that builds Kubernetes, and its storage tests, changed so that they start any
- * server.
- */
-export class KubernetesModule {
-  private constructor(readonly directory: string) {}
-
-  /** Downloads the modules if necessary. @param version such as `1.37.3` */
-  static async download(version: string): Promise<KubernetesModule> {
-    const cache = process.env['XDG_CACHE_HOME'] ?? join(homedir(), '.cache');
-    const directory = join(cache, `kubernetes-v${version}`);
-    const module = new KubernetesModule(directory);
-    mkdirSync(directory, { recursive: true });
-    if (!existsSync(join(directory, 'go.mod'))) {
-      const { GoMod } = await module.#downloadModule(`${MODULE}@v${version}`);
-      const text = goMod(version, readFileSync(GoMod, 'utf8'));
-      writeFileSync(
-        join(directory, TESTS_MOD),
-        text.replace(/(k8s.io\/apiserver => ).*/, '$1./apiserver'),
-      );
-      writeFileSync(join(directory, 'go.mod'), text);
-    }
-    const apiServer = join(directory, 'apiserver');
-    if (!existsSync(apiServer)) {
-      const { Dir } = await module.#downloadModule(`k8s.io/apiserver@${stagingVersion(version)}`);
-      // Files in the module cache are read-only.
-      await promisify(execFile)('cp', ['-R', Dir, `${apiServer}.new`]);
-      await promisify(execFile)('chmod', ['-R', 'u+w', `${apiServer}.new`]);
-      renameSync(`${apiServer}.new`, apiServer);
-    }
-    module.#replaceEtcd();
-    return module;
-  }
-
-  /** Compiles the tests of a package in `pkg/storage` of k8s.io/apiserver. */
-  async buildTests(name: string): Promise<StorageTests> {
-    const program = join(this.directory, `${name.replaceAll('/', '-')}.test`);
-    await this.#go([
-      'test',
-      `-modfile=${TESTS_MOD}`,
-      '-c',
-      '-vet=off',
-      '-o',
-      program,
-      `k8s.io/apiserver/${STORAGE}/${name}`,
-    ]);
-    return { name, program, directory: join(this.directory, 'apiserver', STORAGE, name) };
-  }
-
-  /** Compiles a program such as `kube-apiserver`, and returns its path. */
-  async build(name: string): Promise<string> {
-    const program = join(this.directory, name);
-    await this.#go(['build', '-o', program, `${MODULE}/cmd/${name}`]);
-    return program;
-  }
-
-  #replaceEtcd(): void {
-    const folder = join(this.directory, 'apiserver', TEST_SERVER);
-    const file = join(folder, 'test_server.go');
-    const source = readFileSync(file, 'utf8').replace(
-      ETCD,
-      `"k8s.io/apiserver/${TEST_SERVER}/embed"`,
-    );
-    if (!source.includes(`${TEST_SERVER}/embed"`)) {
-      throw new Error(`${file} does not import ${ETCD}: adapt ${import.meta.url}`);
-    }
-    writeFileSync(file, source);
-    rmSync(join(folder, 'embed'), { recursive: true, force: true });
-    cpSync(fileURLToPath(new URL('embed', import.meta.url)), join(folder, 'embed'), {
-      recursive: true,
-    });
-  }
-
-  async #downloadModule(module: string): Promise<{ GoMod: string; Dir: string }> {
-    const { stdout } = await promisify(execFile)('go', ['mod', 'download', '-json', module], {
-      cwd: this.directory,
-    });
-    return JSON.parse(stdout) as { GoMod: string; Dir: string };
-  }
-
-  async #go(args: readonly string[]): Promise<void> {
-    const child = spawn('go', args, {
-      cwd: this.directory,
-      env: { ...process.env, GOFLAGS: '-mod=mod' },
-      stdio: ['ignore', 'inherit', 'inherit'],
-    });
-    const code = await new Promise((resolve, reject) =>
-      child.once('error', reject).once('close', resolve),
-    );
-    if (code !== 0) throw new Error(`go ${args.join(' ')} failed with exit code ${String(code)}`);
-  }
+async function download(module: string) {
+  const description = await inModule(`go mod download -json ${module}`);
+  return JSON.parse(description) as { GoMod: string; Dir: string };
 }
 
-export interface StorageTests {
-  readonly name: string;
-  readonly program: string;
-  /** The sources, where the tests find their files. */
-  readonly directory: string;
+/** Downloads the modules, unless an earlier run has done so. */
+export async function prepareModule(): Promise<void> {
+  mkdirSync(MODULE, { recursive: true });
+  if (!existsSync(join(MODULE, 'go.mod'))) {
+    const { Dir } = await download(`k8s.io/apiserver@${LIBRARY_VERSION}`);
+    // Files in the module cache are read-only.
+    await inModule(`rm -rf apiserver; cp -R '${Dir}' apiserver; chmod -R u+w apiserver`);
+    const file = join(MODULE, TEST_SERVER, 'test_server.go');
+    const source = readFileSync(file, 'utf8');
+    assert.ok(source.includes(ETCD), `${file} does not import ${ETCD}`);
+    writeFileSync(file, source.replace(ETCD, `k8s.io/${TEST_SERVER}/embed`));
+    const { GoMod } = await download(`k8s.io/kubernetes@v${VERSION}`);
+    const text = goMod(readFileSync(GoMod, 'utf8'));
+    const withCopy = text.replace(/(?<=k8s.io\/apiserver => ).*/, './apiserver');
+    writeFileSync(join(MODULE, 'storage-tests.mod'), withCopy);
+    writeFileSync(join(MODULE, 'go.mod'), text);
+  }
+  cpSync(new URL('embed', import.meta.url), join(MODULE, TEST_SERVER, 'embed'), {
+    recursive: true,
+  });
 }
-
-/** Kubernetes 1.37.3 contains version 0.37.3 of its libraries. */
-const stagingVersion = (version: string): string => version.replace(/^1/, 'v0');
 
 /**
  * Kubernetes replaces its libraries by folders of its repository, which its module does not
  * contain.
  */
-function goMod(version: string, ofKubernetes: string): string {
-  const libraries = [...ofKubernetes.matchAll(/^\t(\S+) => \.\/staging\//gm)].map(
-    ([, name = '']) => name,
+function goMod(ofKubernetes: string): string {
+  const libraries = ofKubernetes.match(/\S+(?= => \.\/staging\/)/g) ?? [];
+  return [
+    'module raftkv.test/kubernetes',
+    /^go .*$/m.exec(ofKubernetes)?.[0],
+    `require k8s.io/kubernetes v${VERSION}`,
+    ...libraries.map((name) => `replace ${name} => ${name} ${LIBRARY_VERSION}`),
+  ].join('\n');
+}
+
+/**
+ * Compiles the tests of a package in `pkg/storage` of the changed copy of k8s.io/apiserver. Returns
+ * the folder with the program `storage.test` and the files that it reads.
+ */
+export async function buildTests(name: string) {
+  const sources = `apiserver/pkg/storage/${name}`;
+  await inModule(
+    `go test -modfile=storage-tests.mod -c -vet=off -o ${sources}/storage.test k8s.io/${sources}`,
   );
-  const replacements = libraries.map((name) => `${name} => ${name} ${stagingVersion(version)}`);
-  const goVersion = /^go .*$/m.exec(ofKubernetes)?.[0] ?? '';
-  return `module raftkv.test/kubernetes\n\n${goVersion}\n\nrequire ${MODULE} v${version}\n\nreplace (\n\t${replacements.join('\n\t')}\n)\n`;
+  return join(MODULE, sources);
+}
+
+/** Returns the path of the program. */
+export async function buildApiServer(): Promise<string> {
+  await inModule('go build k8s.io/kubernetes/cmd/kube-apiserver');
+  return join(MODULE, 'kube-apiserver');
 }

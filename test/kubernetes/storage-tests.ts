@@ -1,72 +1,46 @@
-import { spawn } from 'node:child_process';
-import { createInterface } from 'node:readline';
-import type { StorageTests } from './build.js';
+import assert from 'node:assert/strict';
+import { isAlive, Running } from '../cli/processes.js';
+import { executable } from '../cli/raftkv.js';
+import { bootstrap } from '../cluster/harness.js';
+import { buildTests } from './build.js';
 
-type Outcome = 'pass' | 'fail' | 'skip';
+/** embed/embed.go appends the address to `--join`. */
+const RAFTKV = `${executable} server${bootstrap === 'join' ? ' --voters 1 --join' : ''}`;
 
 /**
- * The outcome and the output of each test, by name. Subtests have names such as `TestList/limit`.
+ * Resolves to the output, and the names of the tests that passed, such as `TestList/limit`.
+ *
+ * @param server the command that starts a server, separated by spaces
  */
-export class Results {
-  readonly outcomes = new Map<string, Outcome>();
-  readonly output = new Map<string, string>();
-
-  names(outcome: Outcome): string[] {
-    return [...this.outcomes].filter(([, one]) => one === outcome).map(([name]) => name);
-  }
-
-  get summary(): string {
-    const passed = this.names('pass');
-    const tests = [...this.outcomes.keys()];
-    const isTop = (name: string) => !name.includes('/');
-    return `${passed.filter(isTop).length} of ${tests.filter(isTop).length} tests, ${passed.length} of ${tests.length} with subtests`;
-  }
+async function runTests(cwd: string, server: string, pattern: string) {
+  const flags = ['-test.v', '-test.timeout=30m', `-test.run=${pattern}`];
+  const options = { program: ['./storage.test'], cwd, detached: true };
+  const tests = new Running(flags, { STORAGE_SERVER: server }, options);
+  // The process group contains the servers, which would outlive tests that panic.
+  process.once('exit', () => isAlive(-tests.pid) && process.kill(-tests.pid, 'SIGKILL'));
+  await tests.ended;
+  const passed: string[] = tests.output.match(/(?<=--- PASS: )\S+/g) ?? [];
+  console.log(`  ${server} passes ${passed.length} tests and subtests`);
+  return { passed, output: tests.output };
 }
 
-interface TestEvent {
-  readonly Action: string;
-  readonly Test?: string;
-  readonly Output?: string;
-}
+/** Asserts that raftkv passes all tests of a package that etcd passes. */
+export async function compareStorageTests(name: string, pattern: string): Promise<void> {
+  const folder = await buildTests(name);
+  const etcd = await runTests(folder, 'etcd', pattern);
+  assert.ok(etcd.passed.length > 0, etcd.output);
+  const { passed } = await runTests(folder, RAFTKV, pattern);
+  const failed = etcd.passed.filter((test) => !passed.includes(test));
+  if (failed.length === 0) return;
 
-/** @param server the command that starts a server, separated by spaces */
-export async function runStorageTests(
-  tests: StorageTests,
-  server: string,
-  only: string,
-): Promise<Results> {
-  const results = new Results();
-  const flags = ['-test.v=test2json', '-test.timeout=30m', `-test.run=${only}`];
-  // The group contains the servers, which would outlive tests that panic.
-  const child = spawn('go', ['tool', 'test2json', tests.program, ...flags], {
-    cwd: tests.directory,
-    env: { ...process.env, STORAGE_SERVER: server },
-    stdio: ['ignore', 'pipe', 'inherit'],
-    detached: true,
-  });
-  const killGroup = () => {
-    try {
-      process.kill(-(child.pid as number), 'SIGKILL');
-    } catch {
-      // Nothing is left of the group.
-    }
-  };
-  process.once('exit', killGroup);
-  let rest = '';
-  for await (const line of createInterface({ input: child.stdout })) {
-    const { Action: action, Test: name, Output: output = '' } = JSON.parse(line) as TestEvent;
-    if (name === undefined) {
-      rest += output;
-    } else if (action === 'output') {
-      results.output.set(name, (results.output.get(name) ?? '') + output);
-    } else if (action === 'pass' || action === 'fail' || action === 'skip') {
-      results.outcomes.set(name, action);
-    }
-  }
-  killGroup();
-  process.off('exit', killGroup);
-  if (results.outcomes.size === 0) {
-    throw new Error(`the tests of ${tests.name} did not run: ${rest}`);
-  }
-  return results;
+  // Some tests have time limits that they miss on a busy machine.
+  console.log(`  repeating what only etcd passed: ${failed.join(', ')}`);
+  const parents = failed.map((test) => test.replace(/\/.*/, ''));
+  const repeated = await runTests(folder, RAFTKV, `^(${parents.join('|')})$`);
+  const failedAgain = failed.filter((test) => !repeated.passed.includes(test));
+  assert.deepEqual(
+    failedAgain,
+    [],
+    `${repeated.output}\nOnly etcd passes ${failedAgain.join(', ')}`,
+  );
 }

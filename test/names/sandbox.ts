@@ -1,16 +1,30 @@
+import assert from 'node:assert/strict';
 import { spawn, spawnSync } from 'node:child_process';
 import { once } from 'node:events';
-import { mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
-import { missing, run } from '../clients/programs.js';
+import { missing, shell, succeeds, workFolder } from '../clients/programs.js';
 import { DnsServer } from './dns-server.js';
 
 /** The ports, addresses and mounts of the tests stay in it, and their processes end with it. */
-const UNSHARE = ['--map-root-user', '--net', '--mount', '--pid', '--mount-proc', '--kill-child'];
+const UNSHARE = ['--net', '--mount', '--pid', '--mount-proc', '--kill-child'];
+/** Such a process needs no user namespace, so it can also act for other users. */
+export const isPrivileged = succeeds('unshare --net true');
+if (!isPrivileged) UNSHARE.push('--map-root-user');
 const INSIDE = 'IS_IN_SANDBOX';
 /** The address of the tests and their DNS server on the network of the hosts. */
 const GATEWAY = 'fd00::1';
+const IPV4_GATEWAY = '10.0.0.254';
+
+/** Why this machine cannot have a sandbox, or false. */
+export function whyNoSandbox(): string | false {
+  const probe = `ip link add probe type bridge && ip address add ${GATEWAY} dev probe`;
+  return (
+    missing('unshare', 'nsenter', 'ip', 'mount') ||
+    (!succeeds(`unshare ${UNSHARE.join(' ')} sh -c '${probe}'`) &&
+      'this system does not allow namespaces with bridges and IPv6')
+  );
+}
 
 /**
  * Runs the test file again in Linux namespaces of its own, and then ends this process. So call it
@@ -20,41 +34,36 @@ const GATEWAY = 'fd00::1';
  */
 export function enterSandbox(): string | false {
   if (process.env[INSIDE]) return false;
-  const obstacle = missing('unshare', 'nsenter', 'ip', 'mount');
+  const obstacle = whyNoSandbox();
   if (obstacle) return obstacle;
-  const probe = `ip link add probe type bridge && ip address add ${GATEWAY} dev probe`;
-  if (spawnSync('unshare', [...UNSHARE, 'sh', '-c', probe]).status !== 0) {
-    return 'this system does not allow namespaces with bridges and IPv6';
-  }
   const command = [process.execPath, ...process.execArgv, process.argv[1] ?? ''];
-  const env = { ...process.env, [INSIDE]: '1' };
-  process.exit(
-    spawnSync('unshare', [...UNSHARE, ...command], { env, stdio: 'inherit' }).status ?? 1,
-  );
+  process.env[INSIDE] = '1';
+  process.exit(spawnSync('unshare', [...UNSHARE, ...command], { stdio: 'inherit' }).status ?? 1);
 }
 
-const ip = (command: string) => run('ip', command.split(' '));
+export type Host = Awaited<ReturnType<Sandbox['addDualStackHost']>>;
 
 /** The network in the namespaces, with a DNS server that all programs use. */
 export class Sandbox {
-  readonly folder = mkdtempSync(join(tmpdir(), 'raftkv-names-'));
+  readonly folder = workFolder('sandbox');
   #hosts = 0;
 
-  private constructor(readonly dns: DnsServer) {
-    process.once('exit', () => rmSync(this.folder, { recursive: true, force: true }));
-  }
+  private constructor(readonly dns: DnsServer) {}
 
+  /** Enters the namespaces first, if this process is not in them. */
   static async create(): Promise<Sandbox> {
-    await ip('link set lo up');
-    await ip('link add hosts address 02:00:00:00:00:01 up type bridge');
-    await ip(`address add ${GATEWAY}/64 dev hosts nodad`);
+    assert.equal(enterSandbox(), false);
+    // Without an address of its own, a bridge takes that of a host, and changes it with the hosts.
     // The system asks DNS only for the families of which the machine has an address.
-    await ip('address add 10.0.0.254/24 dev hosts');
+    await shell(`ip link set lo up
+      ip link add hosts address 02:00:00:00:00:01 up type bridge
+      ip address add ${GATEWAY}/64 dev hosts nodad
+      ip address add ${IPV4_GATEWAY}/24 dev hosts`);
     const sandbox = new Sandbox(await DnsServer.start(53, GATEWAY));
-    for (const path of ['/etc/resolv.conf', '/etc/hosts', '/etc/nsswitch.conf']) {
-      sandbox.write(path, '');
-      await run('mount', ['--bind', join(sandbox.folder, basename(path)), path]);
-    }
+    const script = `for file in resolv.conf hosts nsswitch.conf; do
+      touch $file; mount --bind $file /etc/$file; done`;
+    await shell(script, { cwd: sandbox.folder });
+    sandbox.reset('');
     return sandbox;
   }
 
@@ -73,20 +82,30 @@ export class Sandbox {
     writeFileSync(join(this.folder, basename(path)), text);
   }
 
-  /** A host with only an IPv6 address, and the command that runs a program there. */
-  async addHost(): Promise<{ number: number; link: string; address: string; enter: string[] }> {
+  /** A host with only an IPv6 address. `enter` is the command that runs a program there. */
+  async addHost() {
     const number = ++this.#hosts;
-    const address = `fd00::1:${number}`;
-    const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; exec sleep 3600'], {
+    const [link, address] = [`host${number}`, `fd00::1:${number}`];
+    const holder = spawn('unshare', ['--net', 'sh', '-c', 'echo; exec sleep infinity'], {
       stdio: ['ignore', 'pipe', 'ignore'],
     });
     await once(holder.stdout, 'data');
     holder.stdout.destroy();
     holder.unref();
-    const enter = ['--net', `--target=${holder.pid}`];
-    await ip(`link add host${number} master hosts up type veth peer name eth0 netns ${holder.pid}`);
-    const setUp = `ip link set lo up && ip link set eth0 up && ip address add ${address}/64 dev eth0 nodad`;
-    await run('nsenter', [...enter, 'sh', '-c', setUp]);
-    return { number, link: `host${number}`, address, enter: ['nsenter', ...enter] };
+    const namespace = `/proc/${holder.pid}/ns/net`;
+    await shell(`ip link add ${link} master hosts up type veth peer name eth0 netns ${holder.pid}
+      nsenter --net=${namespace} sh -ec 'ip link set lo up; ip link set eth0 up
+        ip address add ${address}/64 dev eth0 nodad'`);
+    return { number, link, address, namespace, enter: ['nsenter', `--net=${namespace}`] };
+  }
+
+  /** A host that also has an IPv4 address. No address is used twice. */
+  async addDualStackHost() {
+    const host = await this.addHost();
+    assert.ok(host.number < 254, 'all IPv4 addresses are used');
+    const ipv4 = `10.0.0.${host.number}`;
+    await shell(`nsenter --net=${host.namespace} sh -ec 'ip address add ${ipv4}/24 dev eth0
+      ip route add default via ${IPV4_GATEWAY}'`);
+    return { ...host, ipv4, remove: () => shell(`ip link delete ${host.link}`) };
   }
 }

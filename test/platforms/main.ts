@@ -1,23 +1,22 @@
 // Runs raftkv with Node.js for other systems. docs/reference/platforms.md says what that shows.
 import assert from 'node:assert/strict';
-import { spawn, spawnSync } from 'node:child_process';
-import { once } from 'node:events';
-import { closeSync, mkdtempSync, openSync, readFileSync, rmSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { spawnSync } from 'node:child_process';
+import { mkdtempSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { after, test, type TestContext } from 'node:test';
-import { setTimeout as sleep } from 'node:timers/promises';
+import { test, type TestContext } from 'node:test';
 import { parseArgs } from 'node:util';
 import { VERSION } from '../../src/lib/version.js';
+import { startLogged } from '../cli/processes.js';
+import { executable } from '../cli/raftkv.js';
+import { eventually, PROJECT, workFolder } from '../clients/programs.js';
 import { freeBasePort } from '../cluster/ports.js';
-import { arm64, musl, root, type Runtime, windows, windowsClone } from './runtimes.js';
+import { arm64, musl, type Runtime, windows, windowsClone } from './runtimes.js';
 
 const PLATFORMS = { windows, musl, arm64 };
 const USAGE = `Usage: npm run test:platforms -- [PLATFORM...] [--all]
 Platforms: ${Object.keys(PLATFORMS).join(', ')}. Default: all that can run here.
 --all runs all quick tests on Windows, and not only those of files and sockets.`;
 const FILES_AND_SOCKETS = ['embed', 'lib', 'net', 'storage/leveldb', 'smoke.test.ts'];
-const START_MS = 600_000;
 
 const { values, positionals } = parseArgs({
   options: { all: { type: 'boolean' }, help: { type: 'boolean' } },
@@ -28,39 +27,29 @@ if (values.help || positionals.some((name) => !(name in PLATFORMS))) {
   process.exit(values.help ? 0 : 2);
 }
 
-const scratch = mkdtempSync(join(tmpdir(), 'raftkv-platforms-'));
-after(() => rmSync(scratch, { recursive: true, maxRetries: 5 }));
+const scratch = workFolder('platforms');
 let started = 0;
 
 /** Starts a program. Its output goes to a file, because Node.js under Wine cannot use a pipe. */
-function start({ environment }: Runtime, [program = '', ...args]: string[], cwd = scratch) {
+function start({ environment }: Runtime, command: string[], cwd = scratch) {
   const path = join(scratch, `${++started}.log`);
-  const log = openSync(path, 'w');
   // Those of `npm run` describe this machine.
   const inherited = Object.entries(process.env).filter(([name]) => !/^npm_/i.test(name));
   const env = { ...Object.fromEntries(inherited), ...environment };
-  const child = spawn(program, args, { cwd, env, stdio: ['ignore', log, log] });
-  closeSync(log);
-  const ended = once(child, 'exit');
+  const running = startLogged(path, command, { cwd, env });
   const output = () => readFileSync(path, 'utf8');
   return {
-    kill: () => (child.kill('SIGKILL'), ended),
-    async said(pattern: RegExp): Promise<void> {
-      for (const deadline = performance.now() + START_MS; !pattern.test(output());) {
-        const mayStill = child.exitCode === null && performance.now() < deadline;
-        assert.ok(mayStill, `did not print ${String(pattern)}, but:\n${output()}`);
-        await sleep(200);
-      }
-    },
+    kill: () => running.kill(),
+    said: (pattern: RegExp) => eventually(() => assert.match(output(), pattern)),
     async result(): Promise<string> {
-      assert.deepEqual(await ended, [0, null], output());
+      assert.equal(await running.ended, 0, output());
       return output();
     },
   };
 }
 
 const raftkv = (runtime: Runtime, ...args: string[]) =>
-  start(runtime, [...runtime.node, join(root, 'bin/raftkv'), ...args]);
+  start(runtime, [...runtime.node, executable, ...args]);
 
 async function serverKeepsWrites(t: TestContext, runtime: Runtime): Promise<void> {
   const port = await freeBasePort();
@@ -86,7 +75,7 @@ async function serverKeepsWrites(t: TestContext, runtime: Runtime): Promise<void
 
 async function applicationRuns(runtime: Runtime): Promise<void> {
   const cwd = mkdtempSync(join(scratch, 'application-'));
-  const application = join(root, 'test/package/consumer/app.mjs');
+  const application = join(PROJECT, 'test/package/consumer/app.mjs');
   assert.equal(
     await start(runtime, [...runtime.node, application], cwd).result(),
     `${VERSION}: embedded b, over the network b, in memory b\n`,
@@ -94,7 +83,7 @@ async function applicationRuns(runtime: Runtime): Promise<void> {
 }
 
 async function readmeWorks(t: TestContext, runtime: Runtime): Promise<void> {
-  const clone = windowsClone(runtime);
+  const clone = await windowsClone(runtime);
   const npm = (...args: string[]) => start(runtime, ['wine', 'cmd', '/c', 'npm', ...args], clone);
   await t.test('npm start', async (t) => {
     const port = await freeBasePort();

@@ -1,13 +1,11 @@
 /* Node.js for other systems, on Linux x64. Downloads are kept for the next run. */
-import { execFileSync } from 'node:child_process';
+import assert from 'node:assert/strict';
+import { spawnSync } from 'node:child_process';
 import * as fs from 'node:fs';
-import { homedir } from 'node:os';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
-import { missing } from '../clients/programs.js';
+import { CACHE, missing, PROJECT, shell } from '../clients/programs.js';
 
-export const root = fileURLToPath(new URL('../..', import.meta.url));
-const cache = join(process.env['XDG_CACHE_HOME'] || join(homedir(), '.cache'), 'raftkv-platforms');
+const cache = join(CACHE, 'raftkv-platforms');
 
 /** Node.js 24 does not start under Wine 8. */
 const NODE = '22.24.0';
@@ -37,11 +35,8 @@ function cached(name: string, script: string, environment = {}): string {
   const env = { ...process.env, ...environment };
   // Output goes to a file, because the server of Wine would keep a pipe open.
   const logged = `(${script}) >install.log 2>&1 </dev/null; touch .complete`;
-  try {
-    execFileSync('sh', ['-ec', logged], { cwd, env });
-  } catch (cause) {
-    throw new Error(`cannot install ${name}; see ${join(cwd, 'install.log')}`, { cause });
-  }
+  const { status } = spawnSync('sh', ['-ec', logged], { cwd, env });
+  assert.equal(status, 0, `cannot install ${name}; see ${cwd}/install.log`);
   return cwd;
 }
 
@@ -109,32 +104,31 @@ export const windows: Platform = {
       [ -e $library ] || ld -m i386pep --shared -e 0 -o $library random.def`,
       wine,
     );
-    const preload = JSON.stringify(`Z:${join(root, 'test/platforms/wine.cjs')}`);
+    const preload = JSON.stringify(`Z:${join(PROJECT, 'test/platforms/wine.cjs')}`);
     const environment = { ...wine, NODE_OPTIONS: `--require ${preload}` };
     return { node: ['wine', join(programs, 'node.exe')], environment };
   },
 };
 
 /** A copy of the working tree after `npm ci` for Windows. Returns its path. */
-export function windowsClone({ environment }: Runtime): string {
-  const lock = execFileSync('git', ['hash-object', 'package-lock.json'], { cwd: root });
+export async function windowsClone({ environment }: Runtime): Promise<string> {
+  const lock = await shell('git hash-object package-lock.json');
   const clone = cached(
-    `windows-clone-${String(lock).slice(0, 8)}`,
+    `windows-clone-${lock.slice(0, 8)}`,
     // Wine cannot run the script with which npm starts tsc.
     `cp "$ROOT/package.json" "$ROOT/package-lock.json" .
     env -u NODE_OPTIONS npm ci --os=win32 --cpu=x64 --ignore-scripts --no-bin-links
     wine cmd /c npm rebuild
     printf '%s\\r\\n' '@node "%~dp0../@typescript/native/bin/tsc" %*' >node_modules/.bin/tsc.cmd`,
-    { ...environment, ROOT: root },
+    { ...environment, ROOT: PROJECT },
   );
   for (const name of fs.readdirSync(clone)) {
     const isKept = name === 'node_modules' || name === '.complete';
     if (!isKept) fs.rmSync(join(clone, name), { recursive: true });
   }
-  const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard'];
-  const files = String(execFileSync('git', list, { cwd: root })).split('\0');
-  for (const file of files.filter((one) => one !== '' && fs.existsSync(join(root, one)))) {
-    fs.cpSync(join(root, file), join(clone, file));
+  const files = (await shell('git ls-files -z --cached --others --exclude-standard')).split('\0');
+  for (const file of files.filter((one) => one !== '' && fs.existsSync(join(PROJECT, one)))) {
+    fs.cpSync(join(PROJECT, file), join(clone, file));
   }
   return clone;
 }

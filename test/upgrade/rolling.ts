@@ -1,144 +1,130 @@
+// Clusters that start with --initial-cluster.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
+import { test, type TestContext } from 'node:test';
 import { RemoteClient } from '../../src/client/remote-client.js';
-import { MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
-import { Cluster, electionTimeoutMs, type MemberProcess } from '../cluster/harness.js';
+import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
+import { Cluster, type MemberProcess } from '../cluster/harness.js';
 import { versionsAt } from '../cluster/releases.js';
+import { keysOf, put } from '../cluster/restore.js';
 import { assertMembersEqual, assertNothingLost, Writers } from '../cluster/writers.js';
 import { describeData, fill } from '../compatibility/content.js';
 
-/** The paths of two programs. */
-export interface Builds {
-  readonly earlier: string;
-  readonly later: string;
-}
-type Build = keyof Builds;
+export type Build = 'earlier' | 'later';
+/** The paths of the programs. */
+export type Builds = Readonly<Record<Build, string>>;
 
 /** The leader keeps so few entries that a member which was down needs a snapshot. */
 const SHORT_LOG = ['--snapshot-count=20', '--snapshot-catchup-entries=5'];
 const WRITES_FOR_A_SNAPSHOT = 60;
 const UNUSABLE_DATA = 3;
 
-/** Rejects with the first broken promise. */
-export async function upgradeAndRollBack(builds: Builds, hasSecret: boolean): Promise<void> {
-  console.log(hasSecret ? 'with a peer secret' : 'without a peer secret');
-  for (const build of ['earlier', 'later'] as const) {
-    const version = execFileSync(builds[build], ['version'], { encoding: 'utf8' });
-    console.log(`${build} build: ${version.trim().replaceAll('\n', ', ')}`);
-  }
-  const options = { members: 3, electionTimeoutMs, extraArgs: SHORT_LOG, hasSecret };
-  const cluster = await Cluster.prepare({ program: 'raftkv', ...options });
-  try {
-    for (const member of cluster.members) {
-      member.executable = builds.earlier;
+export function upgradeStatic(builds: Builds): void {
+  test('the last member of a new cluster starts late, with the later build', (t) =>
+    startLate(t, builds.earlier, builds.later));
+  test('the last member of a new cluster starts late, with the earlier build', (t) =>
+    startLate(t, builds.later, builds.earlier));
+  test('upgrade and rollback without a peer secret', (t) => upgradeAndRollBack(t, builds, false));
+  test('upgrade and rollback with a peer secret', (t) => upgradeAndRollBack(t, builds, true));
+}
+
+async function prepare(t: TestContext, hasSecret: boolean) {
+  const cluster = await Cluster.prepare({
+    program: 'raftkv',
+    members: 3,
+    extraArgs: SHORT_LOG,
+    hasSecret,
+  });
+  t.after(() => cluster.destroy());
+  const [first, second, third] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
+  const start = (executable: string, ...members: MemberProcess[]) => {
+    for (const member of members) {
+      member.executable = executable;
       member.start();
     }
-    await cluster.ready();
-    await withClient(cluster.members, (client) => fill(client, 'before/'));
-    await new Rollout(cluster, builds).run();
-  } finally {
-    await cluster.destroy();
+    return cluster.ready();
+  };
+  return { cluster, first, second, third, start };
+}
+
+const commandVersionAt = async (member: MemberProcess) => (await versionsAt(member)).commands;
+
+/**
+ * A new cluster has the first command version until all its members have started. In that state,
+ * one member changes to the other program, and the last one starts with it.
+ */
+async function startLate(t: TestContext, program: string, otherProgram: string): Promise<void> {
+  const { cluster, first, second, third, start } = await prepare(t, false);
+  await start(program, first, second);
+  await put(first, 'key');
+  assert.equal(await second.terminate(), 0, second.log);
+  await start(otherProgram, second);
+  assert.equal(await commandVersionAt(second), FIRST_COMMAND_VERSION);
+  await start(otherProgram, third);
+  for (const member of cluster.members) {
+    const isLater = async () => (await commandVersionAt(member)) > FIRST_COMMAND_VERSION;
+    await member.until('has a later command version', isLater);
+    assert.deepEqual(await keysOf(member), ['key']);
   }
 }
 
-/** Changes the builds of the members of a cluster, while clients write to all of them. */
-class Rollout {
-  readonly #writers: Writers;
-
-  constructor(
-    private readonly cluster: Cluster,
-    private readonly builds: Builds,
-  ) {
-    this.#writers = new Writers(cluster, 4);
-  }
-
-  async run(): Promise<void> {
-    const { cluster } = this;
-    const [first, second, third] = cluster.members as [MemberProcess, MemberProcess, MemberProcess];
-    await this.#writers.progress(20);
-    const before = await versionsAt(first);
-
-    console.log('an upgrade that is given up');
-    await this.#moveLeaderTo(third);
-    await this.#replace(first, 'later', 'SIGTERM');
-    await this.#moveLeaderTo(first);
-    await withClient([third], (client) => fill(client, 'later-leads/'));
-    await this.#replace(second, 'later', 'SIGKILL');
-    await this.#replace(second, 'earlier', 'SIGKILL');
-    await this.#moveLeaderTo(second);
-    await withClient([first], (client) => fill(client, 'earlier-leads/'));
-    await this.#replace(first, 'earlier', 'SIGTERM');
-
-    console.log('a complete upgrade');
-    for (const member of cluster.members) await this.#replace(member, 'later', 'SIGTERM');
-    await withClient(cluster.members, (client) => fill(client, 'upgraded/'));
-
-    if ((await versionsAt(third)).commands === before.commands) {
-      console.log('a complete rollback');
-      for (const member of cluster.members) await this.#replace(member, 'earlier', 'SIGTERM');
-    } else {
-      console.log('the cluster now uses later commands, so the earlier build must refuse to start');
-      assert.equal(await third.terminate(), 0, third.log);
-      third.executable = this.builds.earlier;
-      third.start();
-      assert.equal(await third.ended(), UNUSABLE_DATA, third.log);
-      await this.#start(third, 'later');
-    }
-    await this.#verify();
-  }
+/** Changes the builds of the members, while clients write to all of them. */
+async function upgradeAndRollBack(t: TestContext, builds: Builds, hasSecret: boolean) {
+  const { cluster, first, second, third, start } = await prepare(t, hasSecret);
+  const clientOf = ({ endpoint }: MemberProcess) => {
+    const client = new RemoteClient({ endpoints: [endpoint], commandTimeoutMs: 60_000 });
+    t.after(() => client.close());
+    return client;
+  };
+  await start(builds.earlier, first, second, third);
+  await fill(clientOf(first), 'before/');
+  const writers = new Writers(cluster, 4);
+  await writers.progress(20);
+  const versionBefore = await commandVersionAt(first);
 
   /** SIGKILL leaves entries in the log that the other build has to apply. */
-  async #replace(member: MemberProcess, build: Build, signal: 'SIGTERM' | 'SIGKILL') {
-    const ending = await member.signal(signal);
-    assert.equal(ending, signal === 'SIGTERM' ? 0 : signal, member.log);
-    await this.#writers.progress(WRITES_FOR_A_SNAPSHOT);
-    await this.#start(member, build);
-    await this.#writers.progress(20);
-    const leader = await this.cluster.leader();
-    const leading = leader.executable === this.builds.later ? 'later' : 'earlier';
-    console.log(`  ${member.name} runs the ${build} build after ${signal}; the ${leading} leads`);
+  const replace = async (
+    member: MemberProcess,
+    build: Build,
+    signal: NodeJS.Signals = 'SIGTERM',
+  ) => {
+    t.diagnostic(`${member.name} gets ${signal}, and starts with the ${build} build`);
+    assert.equal(await member.signal(signal), signal === 'SIGTERM' ? 0 : signal, member.log);
+    await writers.progress(WRITES_FOR_A_SNAPSHOT);
+    await start(builds[build], member);
+    await writers.progress(20);
+  };
+  const lead = async (member: MemberProcess) => (await cluster.leader()).moveLeaderTo(member);
+
+  // An upgrade that is given up.
+  await lead(third);
+  await replace(first, 'later');
+  await lead(first);
+  await fill(clientOf(third), 'later-leads/');
+  await replace(second, 'later', 'SIGKILL');
+  await replace(second, 'earlier', 'SIGKILL');
+  await lead(second);
+  await fill(clientOf(first), 'earlier-leads/');
+  await replace(first, 'earlier');
+
+  // A complete upgrade, and a rollback.
+  for (const member of cluster.members) await replace(member, 'later');
+  await fill(clientOf(first), 'upgraded/');
+  if ((await commandVersionAt(third)) === versionBefore) {
+    for (const member of cluster.members) await replace(member, 'earlier');
+  } else {
+    t.diagnostic('the cluster now uses later commands, so the earlier build must refuse to start');
+    await assert.rejects(replace(third, 'earlier'), /ended before it answers/);
+    assert.equal(await third.ended(), UNUSABLE_DATA, third.log);
+    await start(builds.later, third);
   }
 
-  async #start(member: MemberProcess, build: Build): Promise<void> {
-    member.executable = this.builds[build];
-    member.start();
-    await this.cluster.memberReady(member);
-  }
-
-  async #moveLeaderTo(member: MemberProcess): Promise<void> {
-    const { header } = await withClient([member], (client) => client.status());
-    await withClient([await this.cluster.leader()], (client) =>
-      client.call(MaintenanceService.MoveLeader, { targetID: header.memberId }),
-    );
-  }
-
-  async #verify(): Promise<void> {
-    const { cluster } = this;
-    const writers = this.#writers;
-    await writers.stop();
-    await assertNothingLost(cluster, writers);
-    await assertMembersEqual(cluster);
-    const [data, ...others] = await Promise.all(
-      cluster.members.map((member) => withClient([member], describeData)),
-    );
-    for (const other of others) assert.deepEqual(other, data);
-    for (const prefix of ['before/', 'later-leads/', 'earlier-leads/', 'upgraded/']) {
-      assert.ok(data?.leases.some(({ keys }) => keys.includes(`${prefix}leased`)));
-      assert.ok(data?.users.some(({ name }) => name === `${prefix}alice`));
-    }
-    console.log(`passed: all members have the ${writers.acknowledged.size} acknowledged writes`);
-  }
-}
-
-async function withClient<T>(
-  members: readonly MemberProcess[],
-  use: (client: RemoteClient) => Promise<T>,
-): Promise<T> {
-  const endpoints = members.map(({ clientPort }) => `127.0.0.1:${clientPort}`);
-  const client = new RemoteClient({ endpoints, commandTimeoutMs: 60_000 });
-  try {
-    return await use(client);
-  } finally {
-    client.close();
+  await writers.stop();
+  await assertNothingLost(cluster, writers);
+  await assertMembersEqual(cluster);
+  const data = await describeData(clientOf(first));
+  for (const other of [second, third]) assert.deepEqual(await describeData(clientOf(other)), data);
+  for (const prefix of ['before/', 'later-leads/', 'earlier-leads/', 'upgraded/']) {
+    assert.ok(data.leases.some(({ keys }) => keys.includes(`${prefix}leased`)));
+    assert.ok(data.users.some(({ name }) => name === `${prefix}alice`));
   }
 }

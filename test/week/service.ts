@@ -1,14 +1,11 @@
 import assert from 'node:assert/strict';
-import { mkdirSync, mkdtempSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
+import { mkdirSync, mkdtempSync, symlinkSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { fileURLToPath } from 'node:url';
 import { transformSync } from 'esbuild';
 import { Running } from '../cli/processes.js';
-import { run } from '../clients/programs.js';
-import type { Sandbox } from '../names/sandbox.js';
+import { PROJECT, readProjectFile, shell } from '../clients/programs.js';
+import type { Host as NetworkHost, Sandbox } from '../names/sandbox.js';
 import { until } from '../until.js';
-
-const root = fileURLToPath(new URL('../..', import.meta.url));
 
 const NAME = 'api-headless.test';
 export const TICK_MS = 2_000;
@@ -23,22 +20,19 @@ const SETTINGS = {
 /** Installs the example as an application would, and returns its path. It only loses its types. */
 export function installExample(folder: string): string {
   mkdirSync(join(folder, 'node_modules'));
-  symlinkSync(root, join(folder, 'node_modules', 'raftkv'));
+  symlinkSync(PROJECT, join(folder, 'node_modules', 'raftkv'));
   for (const name of ['croner', 'fastify']) {
-    symlinkSync(join(root, 'node_modules', name), join(folder, 'node_modules', name));
+    symlinkSync(join(PROJECT, 'node_modules', name), join(folder, 'node_modules', name));
   }
-  const source = readFileSync(join(root, 'examples', 'service.ts'), 'utf8');
+  const source = readProjectFile('examples/service.ts');
   const program = join(folder, 'service.mjs');
   writeFileSync(program, transformSync(source, { loader: 'ts' }).code);
   return program;
 }
 
 /** A machine with its own addresses and temporary directory. */
-export interface Host {
-  readonly name: string;
-  readonly peerAddress: string;
+export interface Host extends NetworkHost {
   readonly url: string;
-  readonly enter: readonly string[];
   readonly tmpdir: string;
 }
 
@@ -65,18 +59,19 @@ export class Replica {
     readonly host: Host,
     program: string,
   ) {
-    const [command = '', ...args] = [...host.enter, process.execPath];
     const environment = {
       ...SETTINGS,
       TMPDIR: host.tmpdir,
       NODE_COMPILE_CACHE: `${program}.cache`,
     };
-    this.#process = new Running([program], environment, { program: [command, ...args] });
+    this.#process = new Running([program], environment, {
+      program: [...host.enter, process.execPath],
+    });
     void this.#process.ended.then(() => (this.endedAt = Date.now()));
   }
 
   get name(): string {
-    return `${this.host.name}/${this.#process.pid}`;
+    return `${this.host.link}/${this.#process.pid}`;
   }
 
   get lines(): readonly Line[] {
@@ -113,36 +108,22 @@ export class Service {
 
   constructor(private readonly sandbox: Sandbox) {
     this.#program = installExample(sandbox.folder);
-    sandbox.reset('');
   }
 
   get running(): Replica[] {
     return this.replicas.filter(({ endedAt }) => endedAt === Infinity);
   }
 
-  async addHost(): Promise<Host> {
-    const { number, link, address, enter } = await this.sandbox.addHost();
-    // The example serves HTTP only on IPv4.
-    const [command = '', ...args] = enter;
-    await run(command, [...args, 'ip', 'address', 'add', `10.0.0.${number}/24`, 'dev', 'eth0']);
-    const tmpdir = mkdtempSync(join(this.sandbox.folder, 'tmp-'));
-    const url = `http://10.0.0.${number}:3000`;
-    const host = { name: link, peerAddress: address, url, enter, tmpdir };
-    this.#hosts.add(host);
-    this.#publish();
-    return host;
-  }
-
   /** The host takes its files with it. */
   async removeHost(host: Host): Promise<void> {
     this.#hosts.delete(host);
     this.#publish();
-    await run('ip', ['link', 'delete', host.name]);
+    await host.remove();
   }
 
   /** Without a connection its packets are lost, and nobody is told. */
-  async connect({ name }: Host, isConnected: boolean): Promise<void> {
-    await run('ip', ['link', 'set', name, ...(isConnected ? ['master', 'hosts'] : ['nomaster'])]);
+  async connect({ link }: Host, isConnected: boolean): Promise<void> {
+    await shell(`ip link set ${link} ${isConnected ? 'master hosts' : 'nomaster'}`);
   }
 
   /** Resolves when all are ready. */
@@ -154,12 +135,20 @@ export class Service {
 
   async startOnNewHosts(count: number): Promise<void> {
     const hosts: Host[] = [];
-    while (hosts.length < count) hosts.push(await this.addHost());
+    while (hosts.length < count) {
+      // The example serves HTTP only on IPv4.
+      const added = await this.sandbox.addDualStackHost();
+      const tmpdir = mkdtempSync(join(this.sandbox.folder, 'tmp-'));
+      const host = { ...added, url: `http://${added.ipv4}:3000`, tmpdir };
+      hosts.push(host);
+      this.#hosts.add(host);
+    }
+    this.#publish();
     await this.start(hosts);
   }
 
   #publish(): void {
-    const addresses = Array.from(this.#hosts, ({ peerAddress }) => peerAddress);
+    const addresses = Array.from(this.#hosts, ({ address }) => address);
     this.sandbox.dns.records.set(NAME, addresses);
   }
 }

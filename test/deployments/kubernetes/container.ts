@@ -2,12 +2,14 @@
 // machine, in a read-only root with a process tree, a host name and a user of its own.
 import { spawn } from 'node:child_process';
 import { once } from 'node:events';
-import { closeSync, openSync, readFileSync } from 'node:fs';
+import { openSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { json } from 'node:stream/consumers';
-import { run } from '../../clients/programs.js';
-import { PROJECT } from '../support.js';
+import { PROJECT, readProjectFile, run, succeeds } from '../../clients/programs.js';
+import type { Host } from '../../names/sandbox.js';
+import type { Pod, Texts } from './objects.js';
+import { environmentOf } from './pod-setup.js';
 
 const IMAGE = [
   ...['/usr', '/bin', '/lib', '/lib64'].flatMap((path) => ['--ro-bind-try', path, path]),
@@ -17,73 +19,47 @@ const IMAGE = [
   ['--proc', '/proc', '--dev', '/dev'],
 ].flat();
 
-const dockerfile = readFileSync(join(PROJECT, 'Dockerfile'), 'utf8');
-const imageVariables = /^ENV ((?:.*\\\n)*.*)/m.exec(dockerfile)?.[1] ?? '';
-const IMAGE_ENVIRONMENT = {
-  ...Object.fromEntries(
-    [...imageVariables.matchAll(/(\w+)=(\S+)/g)].map(([, name = '', value]) => [name, value]),
-  ),
-  PATH: '/opt/raftkv/bin:/opt/node/bin:/usr/bin:/bin',
-};
+const [imageVariables = ''] = /^ENV (.*\\\n)*.*/m.exec(readProjectFile('Dockerfile')) ?? [];
+const IMAGE_ENVIRONMENT = [
+  ...(imageVariables.match(/\w+=\S+/g) ?? []),
+  'PATH=/opt/raftkv/bin:/opt/node/bin:/usr/bin:/bin',
+];
 
-export interface ContainerOptions {
-  readonly hostname: string;
-  readonly networkNamespace: string;
-  readonly user: number;
-  readonly groups: readonly [number, ...number[]];
-  readonly mounts: readonly { from: string; to: string; isReadOnly: boolean }[];
-  readonly environment: Readonly<Record<string, string>>;
-  readonly command: readonly string[];
-  readonly logFile: string;
-}
+export type Container = Awaited<ReturnType<typeof startContainer>>;
 
-export interface RunningContainer {
-  /** Resolves to the exit code, which is 128 plus the number of the signal if one ended it. */
-  readonly exited: Promise<number>;
-  signal(name: NodeJS.Signals): void;
-  /** Runs a command in the container, as `kubectl exec` does, and resolves to its output. */
-  exec(command: readonly string[]): Promise<string>;
-}
-
-export async function startContainer(options: ContainerOptions): Promise<RunningContainer> {
-  const { user, groups } = options;
-  const variables = Object.entries({ ...IMAGE_ENVIRONMENT, ...options.environment });
+/** @param volumes the folder of each volume */
+export async function startContainer(pod: Pod, host: Host, volumes: Texts, logFile: string) {
+  const [{ command, volumeMounts }] = pod.spec.containers;
+  const { runAsUser, runAsGroup, fsGroup } = pod.spec.securityContext;
+  const variables = Object.entries(await environmentOf(pod)).map((entry) => entry.join('='));
   const asUser = [
-    ['env', '--ignore-environment', ...variables.map(([name, value]) => `${name}=${value}`)],
-    ['setpriv', `--reuid=${user}`, `--regid=${groups[0]}`, `--groups=${groups.join(',')}`],
+    ['env', '--ignore-environment', ...IMAGE_ENVIRONMENT, ...variables],
+    ['setpriv', `--reuid=${runAsUser}`, `--regid=${runAsGroup}`, `--groups=${fsGroup}`],
   ].flat();
-  const mounts = options.mounts.flatMap(({ from, to, isReadOnly }) => [
-    '--dir',
-    to,
-    isReadOnly ? '--ro-bind' : '--bind',
-    from,
-    to,
+  const mounts = volumeMounts.flatMap(({ name, mountPath, readOnly }) => [
+    ['--dir', mountPath],
+    [readOnly ? '--ro-bind' : '--bind', volumes[name]!, mountPath],
   ]);
-  const log = openSync(options.logFile, 'a');
-  const child = spawn(
-    'nsenter',
-    [
-      [`--net=${options.networkNamespace}`, 'bwrap', '--info-fd', '3'],
-      ['--unshare-pid', '--as-pid-1', '--unshare-uts', '--hostname', options.hostname],
-      ['--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID'],
-      [...IMAGE, ...mounts, '--remount-ro', '/'],
-      ...asUser,
-      ...options.command,
-    ].flat(),
-    { stdio: ['ignore', log, log, 'pipe'] },
-  );
-  closeSync(log);
-  const exited = once(child, 'exit').then(([code]) => code as number);
+  const words = [
+    [...host.enter, 'bwrap', '--info-fd', '3'],
+    ['--unshare-pid', '--as-pid-1', '--unshare-uts', '--hostname', pod.metadata.name],
+    ['--cap-add', 'CAP_SETUID', '--cap-add', 'CAP_SETGID'],
+    IMAGE,
+    ...mounts,
+    ['--remount-ro', '/', ...asUser, ...command],
+  ];
+  const log = openSync(logFile, 'a');
+  const [program = '', ...args] = words.flat();
+  const child = spawn(program, args, { stdio: ['ignore', log, log, 'pipe'] });
+  const exited = once(child, 'exit');
   const { 'child-pid': pid } = (await json(child.stdio[3] as Readable)) as { 'child-pid': number };
   return {
-    exited,
-    signal(name) {
-      try {
-        process.kill(pid, name);
-      } catch (thrown) {
-        if ((thrown as NodeJS.ErrnoException).code !== 'ESRCH') throw thrown;
-      }
-    },
-    exec: (command) => run('nsenter', ['--all', `--target=${pid}`, ...asUser, ...command]),
+    /** Resolves to the exit code, which is 128 plus the number of the signal if one ended it. */
+    exited: exited.then(() => child.exitCode),
+    /** The container may have ended already. */
+    signal: (name: 'TERM' | 'KILL') => succeeds(`kill -${name} ${pid}`),
+    /** Runs a command line in the container, as `kubectl exec` does, and resolves to its output. */
+    exec: (line: string) =>
+      run('nsenter', ['--all', `--target=${pid}`, ...asUser, 'sh', '-c', line]),
   };
 }

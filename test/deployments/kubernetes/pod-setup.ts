@@ -1,65 +1,58 @@
 // The volumes and variables of a pod, as the kubelet prepares them.
 import assert from 'node:assert/strict';
-import { chmodSync, chownSync, mkdirSync, writeFileSync } from 'node:fs';
+import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import type { ApiServer } from '../../kubernetes/api-server.js';
-import { API_ADDRESS } from './network.js';
-import { type DataObject, getObject, type Pod, type Variable, type Volume } from './objects.js';
+import { shell } from '../../clients/programs.js';
+import { API_ADDRESS } from '../../kubernetes/api-server.js';
+import { api, folder } from './cluster.js';
+import type { ApiObject, Pod, Texts, Variable, Volume } from './objects.js';
 
-type Files = Readonly<Record<string, string | Buffer>>;
-
-const pathOf = (pod: Pod, path: string) => `/api/v1/namespaces/${pod.metadata.namespace}/${path}`;
-const get = (api: ApiServer, pod: Pod, path: string) =>
-  getObject<DataObject>(api, pathOf(pod, path));
+const get = ({ metadata }: Pod, path: string) =>
+  api.send<ApiObject>('GET', `/api/v1/namespaces/${metadata.namespace}/${path}`);
 
 /**
- * Resolves to the folder of a volume below `parent`, or to null if the pod must wait for it. A
- * claim has its folder for as long as it exists. Other volumes belong to the pod.
+ * Resolves to the folder of each volume, or to null if the pod must wait for one. A claim has its
+ * folder for as long as it exists. Other volumes belong to the pod.
  */
-export async function prepareVolume(
-  api: ApiServer,
-  pod: Pod,
-  volume: Volume,
-  parent: string,
-): Promise<string | null> {
-  const { name, secret, persistentVolumeClaim } = volume;
-  let id = `${pod.metadata.uid}-${name}`;
-  if (persistentVolumeClaim) {
-    const claim = await get(api, pod, `persistentvolumeclaims/${persistentVolumeClaim.claimName}`);
-    if (claim === null || claim.metadata.deletionTimestamp) return null;
-    id = claim.metadata.uid;
+export async function prepareVolumes(pod: Pod): Promise<Texts | null> {
+  const folders: Record<string, string> = {};
+  for (const volume of pod.spec.volumes) {
+    const { name, secret, persistentVolumeClaim: claim } = volume;
+    const owner = claim ? await get(pod, `persistentvolumeclaims/${claim.claimName}`) : pod;
+    const files = await filesOf(pod, volume);
+    if (!owner || owner.metadata.deletionTimestamp || !files) return null;
+    const path = join(folder, 'volumes', `${owner.metadata.uid}-${name}`);
+    await shell(
+      `install --directory --mode=2775 --group=${pod.spec.securityContext.fsGroup} ${path}`,
+    );
+    for (const [file, text] of Object.entries(files)) {
+      writeFileSync(
+        join(path, file),
+        text,
+        secret && { mode: secret.defaultMode, encoding: 'base64' },
+      );
+    }
+    folders[name] = path;
   }
-  const files = await filesOf(api, pod, volume);
-  if (files === null) return null;
-  const folder = join(parent, id);
-  mkdirSync(folder, { recursive: true });
-  chownSync(folder, 0, pod.spec.securityContext.fsGroup);
-  chmodSync(folder, 0o2775);
-  for (const [file, content] of Object.entries(files)) {
-    writeFileSync(join(folder, file), content, { mode: secret?.defaultMode ?? 0o644 });
-  }
-  return folder;
+  return folders;
 }
 
-async function filesOf(api: ApiServer, pod: Pod, volume: Volume): Promise<Files | null> {
-  const { secret, configMap, projected } = volume;
-  if (configMap) return (await get(api, pod, `configmaps/${configMap.name}`))?.data ?? null;
+async function filesOf(
+  pod: Pod,
+  { secret, configMap, projected }: Volume,
+): Promise<Texts | undefined> {
+  if (configMap) return (await get(pod, `configmaps/${configMap.name}`))?.data;
   if (secret) {
-    const data = (await get(api, pod, `secrets/${secret.secretName}`))?.data;
-    if (!data || secret.items?.some(({ key }) => !(key in data))) return null;
-    const entries = Object.entries(data);
-    return Object.fromEntries(entries.map(([key, text]) => [key, Buffer.from(text, 'base64')]));
+    const data = (await get(pod, `secrets/${secret.secretName}`))?.data;
+    return secret.items?.some(({ key }) => !data?.[key]) ? undefined : data;
   }
   if (!projected) return {};
-  const authority = (await get(api, pod, 'configmaps/kube-root-ca.crt'))?.data;
-  if (!authority) return null;
-  const path = pathOf(pod, `serviceaccounts/${pod.spec.serviceAccountName}/token`);
-  const { status, body } = await api.send('POST', path, { spec: { expirationSeconds: 86_400 } });
-  assert.equal(status, 201, body);
-  return { ...authority, token: (JSON.parse(body) as { status: { token: string } }).status.token };
+  const authority = (await get(pod, 'configmaps/kube-root-ca.crt'))?.data;
+  const account = `${pod.spec.serviceAccountName} --namespace=${pod.metadata.namespace}`;
+  return authority && { ...authority, token: await api.run(`kubectl create token ${account}`) };
 }
 
-export async function environmentOf(api: ApiServer, pod: Pod): Promise<Record<string, string>> {
+export async function environmentOf(pod: Pod): Promise<Texts> {
   const environment: Record<string, string> = {
     KUBERNETES_SERVICE_HOST: API_ADDRESS,
     KUBERNETES_SERVICE_PORT: '443',
@@ -68,8 +61,8 @@ export async function environmentOf(api: ApiServer, pod: Pod): Promise<Record<st
     if (valueFrom?.fieldRef) return fieldOf(pod, valueFrom.fieldRef.fieldPath);
     if (valueFrom?.secretKeyRef) {
       const { name, key } = valueFrom.secretKeyRef;
-      const text = (await get(api, pod, `secrets/${name}`))?.data?.[key];
-      return Buffer.from(text ?? assert.fail(`${name} has no ${key}`), 'base64').toString();
+      const secret = await get(pod, `secrets/${name}`);
+      return atob(secret?.data?.[key] ?? assert.fail(`${name} has no ${key}`));
     }
     return value.replace(/\$\((\w+)\)/g, (whole, name: string) => environment[name] ?? whole);
   };
@@ -81,7 +74,7 @@ export async function environmentOf(api: ApiServer, pod: Pod): Promise<Record<st
 
 function fieldOf({ metadata, spec }: Pod, path: string): string {
   if (path === 'metadata.name') return metadata.name;
-  if (path === 'spec.nodeName') return spec.nodeName ?? '';
+  if (path === 'spec.nodeName') return spec.nodeName;
   const label = /^metadata\.labels\['(.+)'\]$/.exec(path)?.[1] ?? assert.fail(path);
   return metadata.labels?.[label] ?? '';
 }

@@ -11,36 +11,26 @@ export interface History {
 
 const DAY = 86_400;
 const HOURS_6 = 21_600;
-const latest = (member: string, cluster = 'a') =>
-  `raftkv_backup_latest_timestamp_seconds{instance="${member}",cluster_id="${cluster}"}`;
-const interval = (member: string, cluster = 'a') => ({
-  [`raftkv_backup_interval_seconds{instance="${member}",cluster_id="${cluster}"}`]: `${HOURS_6}x1500`,
-});
+const backups = (member: string, cluster: string, latest: string) => {
+  const labels = `{instance="${member}",cluster_id="${cluster}"}`;
+  return {
+    [`raftkv_backup_latest_timestamp_seconds${labels}`]: latest,
+    [`raftkv_backup_interval_seconds${labels}`]: `${HOURS_6}x1500`,
+  };
+};
 const CERTIFICATE = 'raftkv_certificate_expiry_timestamp_seconds{file="ca.crt",subject="CN=ca"}';
 const peer = (id: number) => ({ [`etcd_network_known_peers{Local="1",Remote="${id}"}`]: '1x30' });
 
 export const HISTORIES: readonly History[] = [
   {
-    title: 'backups move from member to member, and then stop',
+    title: 'backups move from member to member and then stop, while another cluster has some',
     series: {
-      [latest('n1')]: '1x1500',
-      [latest('n2')]: `0x359 ${HOURS_6}x1140`,
-      [latest('n3')]: `0x719 ${2 * HOURS_6}x780`,
-      ...interval('n1'),
-      ...interval('n2'),
-      ...interval('n3'),
+      ...backups('n1', 'a', '1x1500'),
+      ...backups('n2', 'a', `0x359 ${HOURS_6}x1140`),
+      ...backups('n3', 'a', `0x719 ${2 * HOURS_6}x780`),
+      ...backups('m1', 'b', '1+60x1500'),
     },
     firing: { 600: [], 1000: [], 1285: [], 1295: ['RaftkvBackupOld'] },
-  },
-  {
-    title: 'the backups of another cluster hide nothing',
-    series: {
-      [latest('n1')]: '1x600',
-      [latest('m1', 'b')]: '1+60x600',
-      ...interval('n1'),
-      ...interval('m1', 'b'),
-    },
-    firing: { 565: [], 575: ['RaftkvBackupOld'] },
   },
   {
     title: 'the cluster returns from a backup, and an operator acknowledges it',
@@ -58,16 +48,13 @@ export const HISTORIES: readonly History[] = [
     firing: { 5: [], 12: [], 75: ['RaftkvBackupsFail'] },
   },
   {
-    title: 'an authority has two weeks left',
-    series: { [CERTIFICATE]: `${14 * DAY + 3600}x90` },
-    firing: { 60: [], 75: ['RaftkvCertificateExpiresSoon'] },
-  },
-  {
-    title: 'an authority has three days left',
-    series: { [CERTIFICATE]: `${3 * DAY + 3600}x90` },
+    title: 'an authority has two weeks left, and is replaced by one that has three days left',
+    series: { [CERTIFICATE]: `${14 * DAY + 3600}x89 ${3 * DAY + 9000}x90` },
     firing: {
-      60: ['RaftkvCertificateExpiresSoon'],
-      75: ['RaftkvCertificateExpires', 'RaftkvCertificateExpiresSoon'],
+      60: [],
+      75: ['RaftkvCertificateExpiresSoon'],
+      150: ['RaftkvCertificateExpiresSoon'],
+      165: ['RaftkvCertificateExpires', 'RaftkvCertificateExpiresSoon'],
     },
   },
   {
@@ -86,14 +73,9 @@ export const HISTORIES: readonly History[] = [
     firing: { 25: [], 30: [] },
   },
   {
-    title: 'a leader discovers a second cluster',
-    series: { 'raftkv_second_cluster{}': '0 0 1 0' },
-    firing: { 1: [], 2: ['RaftkvSecondCluster'], 3: [] },
-  },
-  {
-    title: 'a member finds damaged data',
-    series: { 'raftkv_data_damaged{}': '0 0 1 0' },
-    firing: { 1: [], 2: ['RaftkvDataDamaged'], 3: [] },
+    title: 'a leader discovers a second cluster, and later finds damaged data',
+    series: { 'raftkv_second_cluster{}': '0 1 0 0', 'raftkv_data_damaged{}': '0 0 1 0' },
+    firing: { 1: ['RaftkvSecondCluster'], 2: ['RaftkvDataDamaged'], 3: [] },
   },
   {
     title: 'all targets disappear',
