@@ -14,12 +14,6 @@ const ALL = { rangeEnd: '\0' };
 
 /** Writes keys, leases, users and roles whose names begin with `prefix`, with every command. */
 export async function fill(client: Client, prefix: string): Promise<void> {
-  await fillKeys(client, prefix);
-  await fillLeases(client, prefix);
-  await fillUsers(client, prefix);
-}
-
-async function fillKeys(client: Client, prefix: string): Promise<void> {
   const key = `${prefix}changed`;
   await client.put(key, 'compacted');
   const { header } = await client.put(key, 'first');
@@ -40,18 +34,14 @@ async function fillKeys(client: Client, prefix: string): Promise<void> {
     success: [put(key, 'third'), remove(`${prefix}deleted/c`)],
     failure: [put(key, 'the comparison has failed')],
   });
-}
 
-async function fillLeases(client: Client, prefix: string): Promise<void> {
   for (const name of ['leased', 'revoked']) {
     const { ID } = await client.leaseGrant(24 * HOUR_SECONDS);
     await client.put(prefix + name, name, { lease: ID });
     await client.leaseKeepAlive(ID);
     if (name === 'revoked') await client.leaseRevoke(ID);
   }
-}
 
-async function fillUsers(client: Client, prefix: string): Promise<void> {
   const [user, role, deleted] = [`${prefix}alice`, `${prefix}reader`, `${prefix}deleted`];
   for (const name of [role, deleted]) await client.call(AuthService.RoleAdd, { name });
   for (const key of ['kept', 'revoked']) {
@@ -84,6 +74,17 @@ export async function describeData(client: Client) {
   const { revision } = (await client.get('\0')).header;
   const { hash, compactRevision } = await client.call(MaintenanceService.HashKV, {});
   const { enabled, authRevision } = await client.call(AuthService.AuthStatus, {});
+  const { users } = await client.call(AuthService.UserList, {});
+  const { roles } = await client.call(AuthService.RoleList, {});
+  const describeUser = async (name: string) => {
+    const user = await client.call(AuthService.UserGet, { name });
+    return { name, roles: user.roles };
+  };
+  const describeRole = async (role: string) => {
+    const { perm } = await client.call(AuthService.RoleGet, { role });
+    const permissions = perm.map(({ permType, key, rangeEnd }) => `${permType} ${key} ${rangeEnd}`);
+    return { name: role, permissions };
+  };
   return {
     revision,
     compactRevision,
@@ -91,8 +92,8 @@ export async function describeData(client: Client) {
     history: await describeHistory(client, compactRevision, revision),
     leases: await describeLeases(client),
     auth: { enabled, authRevision },
-    users: await describeUsers(client),
-    roles: await describeRoles(client),
+    users: await Promise.all(users.map(describeUser)),
+    roles: await Promise.all(roles.map(describeRole)),
   };
 }
 
@@ -122,23 +123,4 @@ async function describeLeases(client: Client) {
     };
   });
   return (await Promise.all(described)).sort((a, b) => (a.id < b.id ? -1 : 1));
-}
-
-async function describeUsers(client: Client) {
-  const { users } = await client.call(AuthService.UserList, {});
-  const described = users.map(async (name) => {
-    const { roles } = await client.call(AuthService.UserGet, { name });
-    return { name, roles };
-  });
-  return Promise.all(described);
-}
-
-async function describeRoles(client: Client) {
-  const { roles } = await client.call(AuthService.RoleList, {});
-  const described = roles.map(async (role) => {
-    const { perm } = await client.call(AuthService.RoleGet, { role });
-    const permissions = perm.map(({ permType, key, rangeEnd }) => `${permType} ${key} ${rangeEnd}`);
-    return { name: role, permissions };
-  });
-  return Promise.all(described);
 }

@@ -1,9 +1,7 @@
 // `node test/tool.js compatibility` runs a cluster of this build, and writes the fixtures of its
 // version.
 import assert from 'node:assert/strict';
-import { execFileSync } from 'node:child_process';
-import { cpSync, mkdirSync, mkdtempSync, rmSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
+import { cpSync, rmSync, writeFileSync } from 'node:fs';
 import { basename, join } from 'node:path';
 import { mock } from 'node:test';
 import { gzipSync } from 'node:zlib';
@@ -29,11 +27,12 @@ import {
 } from '../../src/rpc/generated/raftkv.status.js';
 import type { Server } from '../../src/server/server.js';
 import { LOCK_NAME } from '../../src/storage/leveldb/directory-lock.js';
+import { shell, workFolder } from '../clients/programs.js';
 import { write } from '../member/support.js';
 import { until } from '../until.js';
 import { describeData, fill } from './content.js';
 import { clientOf, describeCluster, type Expected, filesOf, ROOT, serve } from './fixtures.js';
-import { Recorder } from './recorder.js';
+import { recordedMessages, sendPeerRequests, startRecording } from './recorder.js';
 import { formatRecorded, schemaLines } from './wire.js';
 
 /** The fixtures contain these URLs and members dial them later, so no other test may use them. */
@@ -41,25 +40,25 @@ const peerUrlOf = (name: string): string => `http://127.0.0.1:938${name.slice(1)
 /** They belong to a process, and not to the data. */
 const NOT_COPIED = [LOCK_NAME, 'LOCK', 'LOG', 'LOG.old'];
 
-if (execFileSync('git', ['tag', '--list', `v${VERSION}`]).length > 0) {
-  console.error(`${VERSION} is released, so its fixtures must not change. Set a new version first`);
-  process.exit(1);
-}
-const home = mkdtempSync(join(tmpdir(), 'raftkv-fixtures-'));
-process.once('exit', () => rmSync(home, { recursive: true }));
-const recorder = new Recorder();
+assert.equal(
+  await shell(`git tag --list v${VERSION}`),
+  '',
+  `${VERSION} is released, so its fixtures must not change. Set a new version first`,
+);
+const home = workFolder('fixtures');
+startRecording();
 
 await letReplicaJoin();
 const m1 = await found();
+const client = clientOf(m1);
 const m2 = await add('m2', ['m1', 'm2']);
 const m3 = await add('m3', ['m1', 'm2', 'm3']);
-await recorder.sendPeerRequests();
+await sendPeerRequests();
 await restoreOwnBackup(1n, Step.FINISH);
 // From here on, the key space of m1 on disk does not change: the rest is the tail of its log.
 const { applier } = Member.inspect(m1.member);
 await applier.flush();
 const noFlush = mock.method(applier, 'flush', () => Promise.resolve());
-const flushedIndex = m1.member.consensus.lastApplied;
 await fill(clientOf(m3), 'tail/');
 // A restore that finishes would write the key space.
 await restoreOwnBackup(2n, Step.CANCEL);
@@ -107,7 +106,6 @@ async function found(): Promise<Server> {
 
 /** Adds a learner, starts it and promotes it. */
 async function add(name: string, all: readonly string[]): Promise<Server> {
-  const client = clientOf(m1);
   await client.call(ClusterService.MemberAdd, { peerURLs: [peerUrlOf(name)], isLearner: true });
   const server = await start(name, [...clusterOf(all), '--initial-cluster-state=existing']);
   await client.call(ClusterService.MemberPromote, { ID: server.member.memberId });
@@ -123,18 +121,17 @@ async function takeBackup(client: RemoteClient): Promise<Buffer> {
 }
 
 async function restoreOwnBackup(id: bigint, lastStep: Step): Promise<void> {
-  const client = clientOf(m3);
-  const data = await takeBackup(client);
-  await client.call(RestoreService.Restore, { id, step: Step.BEGIN, sizeBytes: data.length });
-  await client.call(RestoreService.Upload, { id, step: Step.UPLOAD, data });
-  await client.call(RestoreService.Restore, { id, step: lastStep });
+  const ofFollower = clientOf(m3);
+  const data = await takeBackup(ofFollower);
+  await ofFollower.call(RestoreService.Restore, { id, step: Step.BEGIN, sizeBytes: data.length });
+  await ofFollower.call(RestoreService.Upload, { id, step: Step.UPLOAD, data });
+  await ofFollower.call(RestoreService.Restore, { id, step: lastStep });
   await m1.member.linearizableRead();
 }
 
 /** The commands that no client can ask for. */
 async function proposeOwnCommands(): Promise<void> {
   const { member } = m1;
-  const client = clientOf(m1);
   const { ID } = await client.leaseGrant(1);
   await client.put('expired', '', { lease: ID });
   await until('the lease expires', async () => (await client.get('expired')).count === 0);
@@ -160,16 +157,17 @@ async function shrink(): Promise<void> {
   const peerURLs = [peerUrlOf('m2'), peerUrlOf('m4')];
   await clientOf(m3).call(ClusterService.MemberUpdate, { ID: id, peerURLs });
   await m3.stop();
-  await clientOf(m1).call(ClusterService.MemberRemove, { ID: m3.member.memberId });
+  await client.call(ClusterService.MemberRemove, { ID: m3.member.memberId });
+  const { membership, memberId } = m1.member;
   const management = { isTemporary: false, isStopping: false };
-  await m1.member.membership.change({ kind: 'announce', id, management });
-  await m1.member.membership.change({ kind: 'moveVotes', voters: [m1.member.memberId] });
-  await m1.member.membership.change({ kind: 'promote', id });
-  await m1.member.membership.change({ kind: 'demote', id });
+  await membership.change({ kind: 'announce', id, management });
+  await membership.change({ kind: 'moveVotes', voters: [memberId] });
+  await membership.change({ kind: 'promote', id });
+  await membership.change({ kind: 'demote', id });
 }
 
 async function raiseAlarm(): Promise<void> {
-  await clientOf(m1).call(MaintenanceService.Alarm, {
+  await client.call(MaintenanceService.Alarm, {
     action: AlarmRequest_AlarmAction.ACTIVATE,
     memberID: m2.member.memberId,
     alarm: AlarmType.NOSPACE,
@@ -177,7 +175,6 @@ async function raiseAlarm(): Promise<void> {
 }
 
 async function enableAuth(): Promise<void> {
-  const client = clientOf(m1);
   await client.call(AuthService.UserAdd, { name: ROOT.username, password: ROOT.password });
   await client.call(AuthService.UserGrantRole, { user: ROOT.username, role: 'root' });
   await client.call(AuthService.AuthEnable, {});
@@ -189,11 +186,10 @@ async function save(): Promise<void> {
   const { commitIndex } = m1.member.consensus;
   await until('m2 has applied all', () => m2.member.consensus.lastApplied >= commitIndex);
   const names = new Map([m1, m2, m3].map(({ member }) => [member.memberId, member.options.name]));
-  const messages = recorder.messages(names).map(formatRecorded);
+  const messages = recordedMessages(names).map(formatRecorded);
 
   const files = filesOf(VERSION);
   rmSync(files.folder, { recursive: true, force: true });
-  mkdirSync(files.folder, { recursive: true });
   // As after a crash: m1 runs, and nothing is closed.
   const filter = (path: string) => !NOT_COPIED.includes(basename(path));
   cpSync(join(home, 'm1'), files.data, { recursive: true, filter });
@@ -209,8 +205,5 @@ async function save(): Promise<void> {
   writeFileSync(files.expected, `${JSON.stringify(expected, null, 2)}\n`);
   writeFileSync(files.messages, `${messages.join('\n')}\n`);
   writeFileSync(files.schema, `${schemaLines().join('\n')}\n`);
-  console.log(
-    `wrote ${files.folder}: ${messages.length} messages, and a log that ends with ` +
-      `${commitIndex - flushedIndex} entries that are not applied`,
-  );
+  console.log(`wrote ${files.folder}`);
 }

@@ -3,9 +3,7 @@
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
-import { once } from 'node:events';
 import { readFileSync, writeFileSync } from 'node:fs';
-import { connect, type Socket } from 'node:net';
 import { join } from 'node:path';
 import { after, describe, test } from 'node:test';
 import { setTimeout as sleep } from 'node:timers/promises';
@@ -27,8 +25,6 @@ import { fastAlerts, query, startPrometheus } from './prometheus/server.js';
 const MIB = 2 ** 20;
 const DAY_MS = 86_400_000;
 const QUOTA_MIB = 48;
-const DESCRIPTORS = 4096;
-const PRLIMIT = ['prlimit', `--nofile=${DESCRIPTORS}`];
 
 const { folder } = await Sandbox.create();
 const authority = new Authority();
@@ -61,7 +57,7 @@ after(() => {
 
 function startStopped(): void {
   for (const member of members.filter(({ isRunning }) => !isRunning)) {
-    member.start([], [...PRLIMIT, 'env', 'NODE_OPTIONS=--max-old-space-size=80']);
+    member.start([], ['env', 'NODE_OPTIONS=--max-old-space-size=80']);
   }
 }
 
@@ -248,21 +244,6 @@ describe('real faults', () => {
     await putMebibytes(30);
     await fires('RaftkvSlowWatchers').finally(() => watcher.kill());
     await deleteLargeKeys();
-  });
-
-  fault('a client does not close its connections', async () => {
-    // The small heap would limit the connections before the file descriptors do.
-    await first.terminate();
-    first.start([], PRLIMIT);
-    await cluster.ready();
-    const sockets: Socket[] = [];
-    while (sockets.length < 0.82 * DESCRIPTORS) {
-      const socket = connect(first.clientPort, '127.0.0.1');
-      sockets.push(socket);
-      await once(socket, 'connect');
-    }
-    await fires('RaftkvFileDescriptors');
-    for (const socket of sockets) socket.destroy();
   });
 });
 

@@ -21,7 +21,7 @@ const OBSTACLES: Readonly<Record<string, () => string | false>> = {
   chart: needsKubernetes,
   upgrades: needsKubernetes,
   systemd: () => needsRoot('systemctl', 'systemd-nspawn', 'useradd', 'pgrep', '/usr/bin/node'),
-  alerts: () => needsRoot('prometheus', 'promtool', 'strace', 'prlimit'),
+  alerts: () => needsRoot('prometheus', 'promtool', 'strace'),
 };
 const SUITES = Object.keys(OBSTACLES);
 

@@ -78,6 +78,11 @@ export const HISTORIES: readonly History[] = [
     firing: { 1: ['RaftkvSecondCluster'], 2: ['RaftkvDataDamaged'], 3: [] },
   },
   {
+    title: 'a client does not close its connections',
+    series: { 'process_open_fds{}': '700x9 900x20', 'process_max_fds{}': '1000x30' },
+    firing: { 15: [], 25: ['RaftkvFileDescriptors'] },
+  },
+  {
     title: 'all targets disappear',
     series: { 'up{}': '1x5 stale' },
     firing: { 15: [], 17: ['RaftkvMetricsMissing'] },
