@@ -149,8 +149,11 @@ describe('real faults', () => {
       'RaftkvFollowerBehind',
     );
     await followers[1]?.kill();
-    const failToWrite = () => assert.rejects(put(leader, 'lost'));
+    // The writes overlap, because each one takes seconds to fail.
+    const writes: Promise<void>[] = [];
+    const failToWrite = async () => writes.push(assert.rejects(put(leader, 'lost')));
     await firesWhile(failToWrite, 'RaftkvNoLeader', 'RaftkvProposalsFail', 'RaftkvCallsFail');
+    await Promise.all(writes);
   });
 
   fault('the leader changes again and again', () => firesWhile(moveLeader, 'RaftkvLeaderChanges'));
