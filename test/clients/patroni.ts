@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { type ChildProcess, execSync, spawn } from 'node:child_process';
-import { chownSync, readFileSync, writeFileSync } from 'node:fs';
+import { chownSync, existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { type Running, startLogged } from '../cli/processes.js';
 import { freePort } from '../cluster/ports.js';
@@ -165,6 +165,7 @@ export class PatroniNode {
     if (!this.#patroni?.isRunning) return;
     await this.#patroni.kill();
     // The file begins with the id of the process.
-    process.kill(parseInt(readFileSync(join(this.#dataDir, 'postmaster.pid'), 'utf8')), 'SIGKILL');
+    const pidFile = join(this.#dataDir, 'postmaster.pid');
+    if (existsSync(pidFile)) process.kill(parseInt(readFileSync(pidFile, 'utf8')), 'SIGKILL');
   }
 }

@@ -60,6 +60,6 @@ export function daemons() {
 export function logLines(log: string, message: string): Record<string, unknown>[] {
   const lines = log.match(/^\{.*\}$/gm) ?? [];
   return lines
-    .map((line) => JSON.parse(line) as Record<string, unknown>)
-    .filter(({ msg }) => msg === message);
+    .filter((line) => line.includes(`"msg":${JSON.stringify(message)}`))
+    .map((line) => JSON.parse(line) as Record<string, unknown>);
 }

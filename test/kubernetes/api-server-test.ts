@@ -7,8 +7,8 @@ import { ApiServer } from './api-server.js';
 const PATH = '/api/v1/namespaces/default/configmaps';
 const WRITERS = 8;
 const LEADER_KILLS = 3;
-/** Objects of each writer before, during and after each fault. */
-const OBJECTS = 20;
+/** Acknowledged changes before, during and after each fault. */
+const CHANGES = 500;
 
 interface ConfigMap {
   readonly metadata: { readonly name: string };
@@ -52,7 +52,10 @@ export async function testApiServer(apiServer: string): Promise<void> {
     { length: WRITERS },
     () => new Workload('objects', () => eventually(changeObject)),
   );
-  const progress = () => Promise.all(writers.map((writer) => writer.progress(OBJECTS)));
+  const progress = () => {
+    const wanted = acknowledged.length + CHANGES;
+    return eventually(() => assert.ok(acknowledged.length >= wanted, 'the writers are stuck'));
+  };
 
   for (let kills = 0; kills < LEADER_KILLS; kills++) {
     await progress();
