@@ -3,7 +3,7 @@ import { createServer, type Http2Server } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { after, before, test } from 'node:test';
 import { Cluster } from '../cluster/harness.js';
-import { messages } from '../wire/etcd-messages.js';
+import { methods } from '../wire/etcd-messages.js';
 import { framed, type Reply } from '../wire/grpc-connection.js';
 import { decode, encode, type Fields } from '../wire/protobuf.js';
 import { measureApplication } from './embedded.js';
@@ -15,10 +15,10 @@ import { median } from './report.js';
 import { benchKey, benchValue, workloads } from './workloads.js';
 
 const header = { cluster_id: 2n ** 63n + 1n, member_id: 3n, revision: 300, raft_term: 4 };
-const good = (type: 'PutResponse' | 'RangeResponse', fields: Fields): Reply => ({
+const good = (type: 'put' | 'range', fields: Fields): Reply => ({
   status: 0,
   message: '',
-  body: framed(encode(messages[type], fields)),
+  body: framed(encode(methods[type].response, fields)),
 });
 
 let server: Http2Server;
@@ -57,7 +57,7 @@ const load = (edges: () => void) =>
   );
 
 test('runLoad counts replies within its window, and reports when it opens and closes', async () => {
-  answer = good('PutResponse', { header });
+  answer = good('put', { header });
   let edges = 0;
   const result = await load(() => edges++);
   assert.equal(edges, 2);
@@ -77,11 +77,11 @@ test('runLoad fails when requests are rejected', async () => {
 
 test('a reply to a put needs a revision in its header', () => {
   const { isRight } = workloads.put;
-  assert.ok(isRight(good('PutResponse', { header })));
-  assert.ok(!isRight(good('PutResponse', { header: { cluster_id: 1 } })));
-  assert.ok(!isRight(good('PutResponse', {})));
-  assert.ok(!isRight({ ...good('PutResponse', { header }), status: 14 }));
-  const { body } = good('PutResponse', { header });
+  assert.ok(isRight(good('put', { header })));
+  assert.ok(!isRight(good('put', { header: { cluster_id: 1 } })));
+  assert.ok(!isRight(good('put', {})));
+  assert.ok(!isRight({ ...good('put', { header }), status: 14 }));
+  const { body } = good('put', { header });
   assert.ok(!isRight({ status: 0, message: '', body: body.subarray(0, -1) }));
 });
 
@@ -94,16 +94,16 @@ test('a reply to a range needs the key and its value', () => {
     version: 9,
     value: benchValue,
   };
-  assert.ok(isRight(good('RangeResponse', { header, kvs: [kv], count: 1 })));
-  assert.ok(!isRight(good('RangeResponse', { header, count: 0 })));
+  assert.ok(isRight(good('range', { header, kvs: [kv], count: 1 })));
+  assert.ok(!isRight(good('range', { header, count: 0 })));
   const other = Buffer.from(benchValue).fill(0, 200);
-  assert.ok(!isRight(good('RangeResponse', { header, kvs: [{ ...kv, value: other }], count: 1 })));
+  assert.ok(!isRight(good('range', { header, kvs: [{ ...kv, value: other }], count: 1 })));
 });
 
 test('random keys change the key, not the length of the request', () => {
   const keys = new Set<string>();
   for (let i = 0; i < 20; i++) {
-    const request = decode(messages.PutRequest, workloads.putRandom.next().subarray(5));
+    const request = decode(methods.put.request, workloads.putRandom.next().subarray(5));
     const key = (request['key'] as Buffer).toString();
     assert.match(key, /^key-\d{8}$/);
     keys.add(key);

@@ -17,7 +17,7 @@ import {
   RST_STREAM,
   uint32,
 } from '../http2/raw-client.js';
-import { messages, methods } from '../wire/etcd-messages.js';
+import { methods } from '../wire/etcd-messages.js';
 import { GrpcConnection } from '../wire/grpc-connection.js';
 import { encode } from '../wire/protobuf.js';
 import { call, callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
@@ -178,7 +178,7 @@ const attacks: Readonly<Record<string, (t: TestContext) => Promise<void>>> = {
   'clients that do not read watches and snapshots': async (t) => {
     for (let connections = 0; connections < 50; connections++) {
       const client = await Attacker.connect(t, { reads: false });
-      const watch = message(encode(messages.WatchRequest, { create_request: { key: 'watched' } }));
+      const watch = message(encode(methods.watch.request, { create_request: { key: 'watched' } }));
       await client.say(
         opening,
         ...oddNumbers(20).flatMap((id) => [openCall(id, WATCH), frame(DATA, 0, id, watch)]),

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { until } from '../until.js';
-import { messages, methods } from '../wire/etcd-messages.js';
+import { methods } from '../wire/etcd-messages.js';
 import { GrpcConnection, messagesOf, type Reply } from '../wire/grpc-connection.js';
 import { decode, type Decoded, encode } from '../wire/protobuf.js';
 import { CallError, callOnce, type Cluster, type MemberProcess } from './harness.js';
@@ -90,7 +90,7 @@ export const valueOf = (key: string) => `value of ${key}`;
 
 /** The revision in the header of any successful reply. */
 export function revisionOf({ body }: Reply): bigint {
-  const { header } = decode(messages.PutResponse, messagesOf(body)[0] as Buffer) as {
+  const { header } = decode(methods.put.response, messagesOf(body)[0] as Buffer) as {
     header: { revision: bigint };
   };
   return header.revision;

@@ -9,7 +9,7 @@ import {
   WatchService,
 } from '../../src/rpc/generated/etcdserverpb.js';
 import * as any from '../kv/generators.js';
-import { call, type Step, step, type Subject } from './engine.js';
+import { call, send, type Step, step, type Subject } from './engine.js';
 import { lease, txnRequest } from './keys.js';
 import type { Side } from './side.js';
 import { create } from './watches.js';
@@ -103,8 +103,9 @@ const manage = any.weighted(
   [14, call(Auth.RoleGrantPermission, { name: role, perm })],
   [
     4,
-    step('RoleRevokePermission', fc.tuple(role, permitted), (side, [name, range]) =>
-      side.call(Auth.RoleRevokePermission, { role: name, ...range }),
+    send(
+      Auth.RoleRevokePermission,
+      fc.tuple(role, permitted).map(([role, range]) => ({ role, ...range })),
     ),
   ],
   [2, call(Auth.AuthStatus)],
@@ -117,13 +118,11 @@ const txn = txnRequest
   .filter(hasOnlyProperRanges)
   .filter(passes((request) => checkTxn(request, 128)));
 const use = fc.oneof(
-  step('Put', any.putRequest.filter(passes(checkPut)), (side, request) =>
-    side.call(KV.Put, request),
-  ),
+  send(KV.Put, any.putRequest.filter(passes(checkPut))),
   lease,
-  step('Range', range, (side, request) => side.call(KV.Range, request)),
-  step('DeleteRange', range, (side, request) => side.call(KV.DeleteRange, request)),
-  step('Txn', txn, (side, request) => side.call(KV.Txn, request)),
+  send(KV.Range, range),
+  send(KV.DeleteRange, range),
+  send(KV.Txn, txn),
   // Only the first response: etcd continues a watch whose user loses the permission.
   step('Watch', range, async (side, request) => {
     const stream = await side.start(WatchService.Watch, create(request)).wait(1);

@@ -1,7 +1,8 @@
 import { request as httpRequest } from 'node:http';
 import { createInterface } from 'node:readline';
+import type { Writable } from 'node:stream';
 import { type Client, Metadata, type StatusObject } from '@grpc/grpc-js';
-import type { Input, MessageType } from '../../src/rpc/message.js';
+import type { Input } from '../../src/rpc/message.js';
 import type { Method } from '../../src/rpc/service.js';
 import { until } from '../until.js';
 import { root } from '../wire/etcd-messages.js';
@@ -12,7 +13,7 @@ export type Json = Record<string, unknown>;
 const asIs = (bytes: Buffer): Buffer => bytes;
 
 /** Uses protobufjs, so that a mistake of raftkv's decoders cannot hide a difference. */
-function toJson({ name }: Pick<MessageType<unknown>, 'name'>, bytes: Buffer): Json {
+function toJson({ name }: { name: string }, bytes: Buffer): Json {
   return root.lookupType(name).decode(bytes).toJSON();
 }
 
@@ -22,19 +23,19 @@ export abstract class Call<Request, Response> {
   /** The gRPC status; null while the call is open. */
   status: { readonly code: number; readonly message?: string } | null = null;
   http: string | undefined;
+  /** Ending it tells the server that no more requests follow. */
+  abstract readonly requests: Writable;
 
   constructor(readonly method: Method<Request, Response>) {}
 
   abstract send(request: Input<Request>): void;
-  /** Tells the server that no more requests follow. */
-  abstract end(): void;
   abstract cancel(): void;
 
-  get responses(): Response[] {
+  /** The first response. */
+  get response(): Response | undefined {
+    const [json] = this.received;
     const type = root.lookupType(this.method.response.name);
-    return this.received.map((json) =>
-      this.method.response.decode(type.encode(type.fromObject(json)).finish()),
-    );
+    return json && this.method.response.decode(type.encode(type.fromObject(json)).finish());
   }
 
   /** Waits for the end of the call, or until it has received `count` messages. */
@@ -48,31 +49,27 @@ export abstract class Call<Request, Response> {
 }
 
 export class GrpcCall<Request, Response> extends Call<Request, Response> {
-  readonly #stream;
+  readonly requests;
 
   constructor(method: Method<Request, Response>, client: Client, token: string | undefined) {
     super(method);
     const metadata = Metadata.fromHttp2Headers({ token });
     // On the wire, a unary call is a stream with one message in each direction.
-    this.#stream = client.makeBidiStreamRequest(method.path, asIs, asIs, metadata);
-    this.#stream.on('data', (bytes: Buffer) => this.received.push(toJson(method.response, bytes)));
-    this.#stream.on(
+    this.requests = client.makeBidiStreamRequest(method.path, asIs, asIs, metadata);
+    this.requests.on('data', (bytes: Buffer) => this.received.push(toJson(method.response, bytes)));
+    this.requests.on(
       'error',
       ({ code, details }: StatusObject) => (this.status = { code, message: details }),
     );
-    this.#stream.on('end', () => (this.status ??= { code: 0 }));
+    this.requests.on('end', () => (this.status ??= { code: 0 }));
   }
 
   send(request: Input<Request>): void {
-    this.#stream.write(this.method.request.encode(request));
-  }
-
-  end(): void {
-    this.#stream.end();
+    this.requests.write(this.method.request.encode(request));
   }
 
   cancel(): void {
-    this.#stream.cancel();
+    this.requests.cancel();
   }
 }
 
@@ -81,20 +78,20 @@ export class GrpcCall<Request, Response> extends Call<Request, Response> {
  * (docs/reference/differences-from-etcd.md).
  */
 export class GatewayCall<Request, Response> extends Call<Request, Response> {
-  readonly #request;
+  readonly requests;
 
   constructor(method: Method<Request, Response>, url: string, token: string | undefined) {
     super(method);
     const headers = token === undefined ? {} : { authorization: token };
     const onError = ({ message }: Error) => (this.status ??= { code: -1, message });
-    this.#request = httpRequest(url, { method: 'POST', headers, agent: false }, (response) => {
+    this.requests = httpRequest(url, { method: 'POST', headers, agent: false }, (response) => {
       this.http = `${response.statusCode} ${response.headers['content-type']}`;
       createInterface(response)
         .on('line', (line) => this.#onLine(line, response.statusCode === 200))
         .on('error', onError)
         .on('close', () => (this.status ??= { code: 0 }));
     });
-    this.#request.on('error', onError);
+    this.requests.on('error', onError);
   }
 
   send(request: Input<Request>): void {
@@ -104,15 +101,11 @@ export class GatewayCall<Request, Response> extends Call<Request, Response> {
     const otherForm = text
       .replace(/_([a-z])/g, (_, letter: string) => letter.toUpperCase())
       .replace(/"(-?\d{1,3})"/g, '$1');
-    this.#request.write(this.#request.path.startsWith('/v3beta') ? otherForm : text);
-  }
-
-  end(): void {
-    this.#request.end();
+    this.requests.write(this.requests.path.startsWith('/v3beta') ? otherForm : text);
   }
 
   cancel(): void {
-    this.#request.destroy();
+    this.requests.destroy();
   }
 
   #onLine(line: string, isOk: boolean): void {

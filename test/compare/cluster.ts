@@ -8,7 +8,7 @@ import {
 import { freePlace, peerUrlOf } from '../cluster/harness.js';
 import * as any from '../kv/generators.js';
 import { until } from '../until.js';
-import { call, step, type Subject } from './engine.js';
+import { call, send, step, type Subject } from './engine.js';
 import { deleteRange, lease, put, range, txnRequest } from './keys.js';
 import type { Side } from './side.js';
 
@@ -39,7 +39,7 @@ const flatTxn = txnRequest.filter((txn) => !fc.stringify(txn).includes('requestT
 const use = any.weighted(
   [6, put],
   [1, deleteRange],
-  [3, step('Txn', flatTxn, (side, request) => side.call(KV.Txn, request))],
+  [3, send(KV.Txn, flatTxn)],
   [1, range],
   [3, lease],
   [3, inspect],

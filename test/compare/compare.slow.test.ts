@@ -36,7 +36,7 @@ const RUNS = [
 for (const [name, subject, seed, expected] of RUNS) {
   test(`responds like etcd: npm run compare -- ${name} --seed ${seed}`, { skip }, async () => {
     const outcomes = await compare(subject, {
-      programs: ['etcd', 'raftkv'],
+      program: 'raftkv',
       members: 1,
       seed,
       shrinkMs: 0,

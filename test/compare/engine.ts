@@ -1,3 +1,4 @@
+import assert from 'node:assert/strict';
 import { inspect } from 'node:util';
 import fc from 'fast-check';
 import type { Input } from '../../src/rpc/message.js';
@@ -25,14 +26,21 @@ export function step<T>(
   }));
 }
 
-/** A step that is one call. */
+/** A step that is one call. @param adapt changes the request when the step runs */
+export function send<Request, Response>(
+  method: Method<Request, Response>,
+  requests: fc.Arbitrary<NoInfer<Input<Request>>>,
+  adapt = <T>(_side: Side, request: T) => request,
+): fc.Arbitrary<Step> {
+  return step(method.name, requests, (side, request) => side.call(method, adapt(side, request)));
+}
+
+/** Like `send`, with an arbitrary for each field. */
 export function call<Request, Response>(
   method: Method<Request, Response>,
   fields: { [Name in keyof Request]?: NoInfer<fc.Arbitrary<Input<Request[Name]>>> } = {},
 ): fc.Arbitrary<Step> {
-  return step(method.name, fc.record<object>(fields), (side, request) =>
-    side.call(method, request as Input<Request>),
-  );
+  return send(method, fc.record<object>(fields) as fc.Arbitrary<Input<Request>>);
 }
 
 function oneLine(value: unknown): string {
@@ -57,7 +65,8 @@ export interface Subject {
 }
 
 export interface Options {
-  readonly programs: readonly [Program, Program];
+  /** What is compared with etcd. */
+  readonly program: Program;
   readonly members: number;
   readonly seed: number;
   /**
@@ -79,7 +88,7 @@ interface Run {
  */
 export async function compare(
   subject: Subject,
-  { programs, seed, shrinkMs, ...options }: Options,
+  { seed, shrinkMs, ...options }: Options,
 ): Promise<string[]> {
   const { members = options.members, flags = [], prepare } = subject;
   // A single member elects itself, so a longer timeout would only cost time.
@@ -110,7 +119,7 @@ export async function compare(
     if (performance.now() >= deadline) return;
     const run: Run = { sides: [], transcript: [] };
     try {
-      for (const program of programs) {
+      for (const program of ['etcd', options.program] as const) {
         run.sides.push(new Side(await Cluster.start({ program, ...cluster })));
       }
       for (const side of run.sides) await side.identifyMembers();
@@ -145,11 +154,6 @@ async function runStep(
       return side.takeRecords();
     }),
   );
-  for (let at = 0; at < Math.max(left.length, right.length); at++) {
-    if (left[at] !== right[at]) {
-      throw new Error(
-        `call ${at + 1} of this step differs\nleft:  ${left[at]}\nright: ${right[at]}`,
-      );
-    }
-  }
+  const at = [...left, undefined].findIndex((record, index) => record !== right[index]);
+  assert.ok(at < 0, `call ${at + 1} of this step differs\nleft:  ${left[at]}\nright: ${right[at]}`);
 }

@@ -8,7 +8,7 @@ import * as any from '../kv/generators.js';
 import { get } from '../kv/support.js';
 import { until } from '../until.js';
 import type { Json } from './calls.js';
-import { call, step, type Subject } from './engine.js';
+import { call, send, step, type Subject } from './engine.js';
 import type { Side } from './side.js';
 
 /** Moves the small revisions of a generated request close to the current one. */
@@ -36,19 +36,11 @@ function canCrashEtcd(txn: TxnRequest): boolean {
 }
 
 export const txnRequest = any.txnRequest.filter((txn) => !canCrashEtcd(txn));
-export const put = step('Put', any.putRequest, (side, request) => side.call(KV.Put, request));
-export const deleteRange = step('DeleteRange', any.deleteRangeRequest, (side, range) =>
-  side.call(KV.DeleteRange, range),
-);
-export const txn = step('Txn', txnRequest, (side, request) =>
-  side.call(KV.Txn, nearNow(side, request)),
-);
-export const range = step('Range', any.rangeRequest, (side, request) =>
-  side.call(KV.Range, nearNow(side, request)),
-);
-export const compact = step('Compact', any.compactionRequest, (side, request) =>
-  side.call(KV.Compact, nearNow(side, request)),
-);
+export const put = send(KV.Put, any.putRequest);
+export const deleteRange = send(KV.DeleteRange, any.deleteRangeRequest);
+export const txn = send(KV.Txn, txnRequest, nearNow);
+export const range = send(KV.Range, any.rangeRequest, nearNow);
+export const compact = send(KV.Compact, any.compactionRequest, nearNow);
 
 /**
  * The server chooses the size of the parts. A sort target without an order is a known difference.

@@ -2,7 +2,7 @@ import { Client, credentials } from '@grpc/grpc-js';
 import { KVService, MaintenanceService } from '../../src/rpc/generated/etcdserverpb.js';
 import type { Input } from '../../src/rpc/message.js';
 import type { Method } from '../../src/rpc/service.js';
-import type { Cluster, MemberProcess } from '../cluster/harness.js';
+import type { Cluster } from '../cluster/harness.js';
 import { type Call, GatewayCall, GrpcCall, type Json } from './calls.js';
 
 /** How a call reaches the cluster. */
@@ -59,7 +59,7 @@ export class Side {
     method: Method<Request, Response>,
     { member = 0, gateway, user = '' }: Route,
   ): Call<Request, Response> {
-    const address = `127.0.0.1:${(this.cluster.members[member] as MemberProcess).clientPort}`;
+    const address = this.cluster.endpoints[member]!;
     const token = this.tokens.get(user);
     const path = gateway === 'v3' ? method.http[0] : method.http.at(-1)?.replace('v3', 'v3beta');
     if (gateway && path) return new GatewayCall(method, `http://${address}${path}`, token);
@@ -78,7 +78,7 @@ export class Side {
   ) {
     const call = this.open(method, route);
     call.send(request);
-    call.end();
+    call.requests.end();
     return call;
   }
 
@@ -98,7 +98,7 @@ export class Side {
   ) {
     return (
       await this.start(method, request, { ...this.route, gateway: undefined, ...route }).wait()
-    ).responses[0];
+    ).response;
   }
 
   /**
@@ -121,7 +121,7 @@ export class Side {
     this.outcomes.push(`${method.name} ${http ? `HTTP ${parseInt(http)}` : (status?.code ?? 0)}`);
     const header = received[0]?.['header'] as Json | undefined;
     this.revision = Math.max(this.revision, Number(header?.['revision'] ?? 0));
-    return call.responses[0];
+    return call.response;
   }
 
   /** The records since the last call. */

@@ -2,15 +2,14 @@ import assert from 'node:assert/strict';
 import { setImmediate as turn } from 'node:timers/promises';
 import { gzipSync } from 'node:zlib';
 import { MemoryBudget } from '../../src/admission/memory-budget.js';
-import { SERVER_STOPPED, statusOf } from '../../src/api/errors.js';
+import { SERVER_STOPPED } from '../../src/api/errors.js';
 import { ErrorCode } from '../../src/http2/frames.js';
-import { GrpcServer } from '../../src/http2/server.js';
-import type { ServiceTable, UnaryHandler } from '../../src/rpc/handlers.js';
+import { INDEXED, literalField } from '../../src/http2/hpack.js';
+import type { StreamHandler, UnaryHandler } from '../../src/rpc/handlers.js';
 import { Status } from '../../src/rpc/status.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import {
   ACK,
-  callOf,
   CONTINUATION,
   DATA,
   duplexPair,
@@ -21,9 +20,7 @@ import {
   GOAWAY,
   HEADERS,
   headersOf,
-  largeWindow,
   message,
-  opening,
   PADDED,
   PING,
   PREFACE,
@@ -33,231 +30,168 @@ import {
   RST_STREAM,
   setting,
   SETTINGS,
-  text,
   uint32,
   WINDOW_UPDATE,
 } from '../http2/raw-client.js';
+import { grpcServer } from '../http2/served.js';
 import { type LogLine, recordingLogger } from '../lib/recording-logger.js';
 import { randomBytes } from '../rpc/random-message.js';
+import { until } from '../until.js';
+import { framed, GrpcConnection } from '../wire/grpc-connection.js';
 
-const PATHS = [
-  '/t/Now',
-  '/t/Later',
-  '/t/Large',
-  '/t/Never',
-  '/t/Fails',
-  '/t/Throws',
-  '/t/Stream',
-  '/no/Such',
-];
+/** The contexts of calls that are neither answered nor cancelled. */
+const open = new Set<object>();
 
-/** Calls that are neither answered nor cancelled. */
-let open = 0;
+const unary = new Map(
+  Object.entries<UnaryHandler>({
+    '/t/Now': (request, _context, reply) => reply(null, request),
+    '/t/Later': (request, _context, reply) => void setImmediate(reply, null, request),
+    '/t/Large': (_request, _context, reply) => reply(null, Buffer.alloc(200_000)),
+    '/t/Fails': (_request, _context, reply) =>
+      reply({ code: Status.UNKNOWN, message: 'costs 5 €' }),
+    '/t/Throws': () => assert.fail('expected by the test'),
+    '/t/Never': (_request, context) => {
+      open.add(context);
+      context.onCancel(() => open.delete(context));
+    },
+  }),
+);
 
-const never: UnaryHandler = (_request, context) => {
-  open++;
-  context.onCancel(() => open--);
+const echoStream: StreamHandler = (stream, context) => {
+  open.add(context);
+  return {
+    onMessage: (request) => void stream.send(request),
+    onEnd: () => {
+      stream.end(null);
+      open.delete(context);
+    },
+    onCancel: () => open.delete(context),
+  };
 };
 
-const table: ServiceTable = {
-  unary: new Map<string, UnaryHandler>([
-    ['/t/Now', (request, _context, reply) => reply(null, request)],
-    ['/t/Later', (request, _context, reply) => void setImmediate(() => reply(null, request))],
-    ['/t/Large', (_request, _context, reply) => reply(null, Buffer.alloc(200_000))],
-    ['/t/Never', never],
-    [
-      '/t/Fails',
-      (_request, _context, reply) => reply({ code: Status.UNKNOWN, message: 'too bad: 5 €' }),
-    ],
-    [
-      '/t/Throws',
-      () => {
-        throw new Error('expected by the test');
-      },
-    ],
-  ]),
-  streams: new Map([
-    [
-      '/t/Stream',
-      (stream) => {
-        open++;
-        let isOpen = true;
-        const close = () => {
-          if (isOpen) open--;
-          isOpen = false;
-        };
-        return {
-          onMessage: (request) => void stream.send(request),
-          onEnd: () => {
-            stream.end(null);
-            close();
-          },
-          onCancel: close,
-        };
-      },
-    ],
-  ]),
-};
+const PATHS = [...unary.keys(), '/t/Stream', '/no/Such'];
 
-/** Generates valid frames of a client, and some that are nearly valid. */
-export class FrameGenerator {
-  #nextStream = 1;
-  readonly #streams: number[] = [];
-
-  constructor(
-    private readonly dice: SeededRandom,
-    private readonly paths: readonly string[] = PATHS,
-  ) {}
-
-  frames(count: number): Buffer[] {
-    const frames = [frame(SETTINGS, 0, 0, this.#settings())];
-    while (frames.length < count) frames.push(...this.#next());
-    return frames;
-  }
-
-  #next(): Buffer[] {
-    const { dice } = this;
-    switch (dice.below(12)) {
-      case 0:
-        return [frame(PING, dice.below(4) === 0 ? ACK : 0, 0, randomBytes(dice, 8))];
-      case 1:
-        return [frame(SETTINGS, 0, 0, this.#settings())];
-      case 2:
-        return [frame(SETTINGS, ACK)];
-      case 3:
-        return [frame(WINDOW_UPDATE, 0, 0, uint32(1 + dice.below(100_000)))];
-      case 4:
-        return [frame(WINDOW_UPDATE, 0, this.#oldStream(), uint32(1 + dice.below(100_000)))];
-      case 5:
-        return [frame(RST_STREAM, 0, this.#oldStream(), uint32(8))];
-      case 6:
-        return [frame(PRIORITY, 0, 1 + dice.below(100), randomBytes(dice, 5))];
-      default:
-        return this.#call();
-    }
-  }
-
-  #settings(): Buffer {
-    const { dice } = this;
+/** Valid frames of a client, and some that are nearly valid. */
+export function randomFrames(random: SeededRandom, paths: readonly string[]): Buffer[] {
+  const streams: number[] = [];
+  const nextStream = () => 2 * streams.length + 1;
+  const oldStream = () =>
+    streams.length > 0 && random.chance(0.9) ? random.pick(streams) : nextStream();
+  const settings = () => {
     const all = [
-      setting(1, dice.pick([0, 100, 4096, 65_536])),
-      setting(2, dice.below(2)),
-      setting(4, dice.pick([0, 10, 65_535, 1_000_000])),
-      setting(5, dice.pick([16_384, 100_000])),
-      setting(99, dice.below(1_000)),
+      setting(1, random.pick([0, 100, 4096, 65_536])),
+      setting(2, random.below(2)),
+      setting(4, random.pick([0, 10, 65_535, 1_000_000])),
+      setting(5, random.pick([16_384, 100_000])),
+      setting(99, random.below(1_000)),
     ];
-    return Buffer.concat(all.filter(() => dice.below(3) === 0));
-  }
-
-  #oldStream(): number {
-    return this.#streams.length > 0 && this.dice.below(10) > 0
-      ? this.dice.pick(this.#streams)
-      : this.#nextStream;
-  }
-
-  #call(): Buffer[] {
-    const { dice } = this;
-    const stream = this.#nextStream;
-    this.#nextStream += 2;
-    this.#streams.push(stream);
-    const isZipped = dice.below(8) === 0;
-    const block = this.#block(isZipped);
-    const frames: Buffer[] = [];
-    const isBare = dice.below(12) === 0;
-    const flags = isBare ? END_STREAM : 0;
-    if (dice.below(4) > 0) {
-      frames.push(frame(HEADERS, END_HEADERS | flags, stream, block));
+    return frame(SETTINGS, 0, 0, Buffer.concat(all.filter(() => random.chance(0.3))));
+  };
+  const controlFrames = [
+    settings,
+    () => frame(SETTINGS, ACK),
+    () => frame(PING, random.chance(0.25) ? ACK : 0, 0, randomBytes(random, 8)),
+    () =>
+      frame(WINDOW_UPDATE, 0, random.pick([0, oldStream()]), uint32(random.between(1, 100_000))),
+    () => frame(RST_STREAM, 0, oldStream(), uint32(8)),
+    () => frame(PRIORITY, 0, random.between(1, 100), randomBytes(random, 5)),
+  ];
+  const frames = [settings()];
+  const count = random.between(5, 44);
+  while (frames.length < count) {
+    if (random.chance(0.6)) {
+      frames.push(random.pick(controlFrames)());
     } else {
-      const cut = dice.below(block.length);
-      const priority = Buffer.concat([
-        Buffer.from([3]),
-        randomBytes(dice, 5),
-        block.subarray(0, cut),
-        Buffer.alloc(3),
-      ]);
-      frames.push(frame(HEADERS, PADDED | PRIORITIZED | flags, stream, priority));
-      frames.push(frame(CONTINUATION, END_HEADERS, stream, block.subarray(cut)));
+      frames.push(...randomCall(random, nextStream(), random.pick(paths)));
+      streams.push(nextStream());
     }
-    if (isBare) return frames;
-    const body = Buffer.concat(
-      Array.from({ length: dice.below(6) === 0 ? dice.below(4) : 1 }, () => {
-        const content = randomBytes(dice, dice.pick([0, 1, 20, 300, 5_000]));
-        return isZipped ? message(gzipSync(content), 1) : message(content);
-      }),
-    );
-    const step = dice.pick([1_000, 16_000, 7]);
-    if (body.length / step > 50) {
-      return [...frames, frame(DATA, END_STREAM, stream, body.subarray(0, 16_384))];
-    }
-    for (let at = 0; at < body.length; at += step) {
-      frames.push(frame(DATA, 0, stream, body.subarray(at, at + step)));
-    }
-    if (dice.below(10) > 0) frames.push(frame(DATA, END_STREAM, stream));
-    return frames;
   }
+  return frames;
+}
 
-  #block(isZipped: boolean): Buffer {
-    const { dice } = this;
-    const path = dice.pick(this.paths);
-    const more: Buffer[] = [];
-    if (isZipped) more.push(field('grpc-encoding', dice.pick(['gzip', 'deflate'])));
-    if (dice.below(4) === 0) {
-      more.push(field('grpc-timeout', dice.pick(['1n', '20m', '9S', '1H', 'x'])));
-    }
-    if (dice.below(3) === 0) {
-      more.push(Buffer.concat([Buffer.from([0x40]), text('k'), text(`v${dice.below(5)}`)]));
-    }
-    if (dice.below(3) === 0) more.push(Buffer.from([0xbe]));
-    // A field whose name and value may have invalid characters, or invalid Huffman codes.
-    if (dice.below(12) === 0) {
-      const huffman = dice.pick([0, 0x80]);
-      const [name, value] = [
-        randomBytes(dice, 1 + dice.below(9)),
-        randomBytes(dice, dice.below(30)),
+function randomCall(random: SeededRandom, stream: number, path: string): Buffer[] {
+  const isZipped = random.chance(0.12);
+  const block = Buffer.concat([headersOf(path), ...randomFields(random, isZipped)]);
+  const endFlag = random.chance(0.08) ? END_STREAM : 0;
+  const cut = random.below(block.length);
+  const padded = [Buffer.of(3), randomBytes(random, 5), block.subarray(0, cut), Buffer.alloc(3)];
+  const headers = random.chance(0.75)
+    ? [frame(HEADERS, END_HEADERS | endFlag, stream, block)]
+    : [
+        frame(HEADERS, PADDED | PRIORITIZED | endFlag, stream, Buffer.concat(padded)),
+        frame(CONTINUATION, END_HEADERS, stream, block.subarray(cut)),
       ];
-      more.push(Buffer.from([dice.pick([0, 0x10, 0x40]), huffman | name.length]), name);
-      more.push(Buffer.from([huffman | value.length]), value);
-    }
-    return Buffer.concat([headersOf(path), ...more]);
+  if (endFlag) return headers;
+  const messages = Array.from({ length: random.chance(0.17) ? random.below(4) : 1 }, () => {
+    const content = randomBytes(random, random.pick([0, 1, 20, 300, 5_000]));
+    return isZipped ? message(gzipSync(content), 1) : message(content);
+  });
+  return [...headers, ...dataFrames(random, stream, messages, random.chance(0.9))];
+}
+
+/** Cuts the messages into frames of a random size. */
+export function dataFrames(
+  random: SeededRandom,
+  stream: number,
+  messages: Buffer[],
+  isEnded: boolean,
+): Buffer[] {
+  const body = Buffer.concat(messages);
+  const step = random.pick([body.length > 350 ? 16_384 : 7, 1_000, 16_000]);
+  const frames = [];
+  for (let at = 0; at < body.length; at += step) {
+    frames.push(frame(DATA, 0, stream, body.subarray(at, at + step)));
   }
+  return isEnded ? [...frames, frame(DATA, END_STREAM, stream)] : frames;
+}
+
+function randomFields(random: SeededRandom, isZipped: boolean): Buffer[] {
+  const fields: Buffer[] = [];
+  if (isZipped) fields.push(field('grpc-encoding', random.pick(['gzip', 'deflate'])));
+  if (random.chance(0.25))
+    fields.push(field('grpc-timeout', random.pick(['1n', '20m', '9S', '1H', 'x'])));
+  if (random.chance(0.3)) fields.push(literalField(INDEXED, 'k', `v${random.below(5)}`));
+  if (random.chance(0.3)) fields.push(Buffer.of(0xbe));
+  // A field whose name and value may have invalid characters, or invalid Huffman codes.
+  if (random.chance(0.08)) {
+    const huffman = random.pick([0, 0x80]);
+    fields.push(Buffer.of(random.pick([0, 0x10, 0x40])));
+    for (const length of [random.between(1, 9), random.below(30)]) {
+      fields.push(Buffer.of(huffman | length), randomBytes(random, length));
+    }
+  }
+  return fields;
 }
 
 /** Joins the frames after up to three random changes. */
-export function mutate(frames: Buffer[], dice: SeededRandom): Buffer {
-  const list = [...frames];
-  for (let count = dice.below(4); count > 0; count--) {
-    const at = dice.below(list.length);
-    const other = dice.below(list.length);
-    const one = list[at] as Buffer;
-    switch (dice.below(6)) {
-      case 0:
-        list.splice(at, 1);
-        break;
-      case 1:
-        list.splice(other, 0, one);
-        break;
-      case 2:
-        list.splice(
-          at,
-          0,
-          frame(dice.below(12), dice.below(256), dice.below(20), randomBytes(dice, dice.below(40))),
-        );
-        break;
-      case 3:
-        list[at] = Buffer.concat([
-          one.subarray(0, dice.below(one.length + 1)),
-          randomBytes(dice, dice.below(3)),
-        ]);
-        break;
-      default: {
-        const changed = Buffer.from(one);
-        for (let i = 0; changed.length > 0 && i <= dice.below(3); i++) {
-          changed[dice.below(changed.length)] = dice.below(256);
-        }
-        list[at] = changed;
-      }
+export function mutate(frames: Buffer[], random: SeededRandom): Buffer {
+  const overwrite = (one: Buffer) => {
+    const changed = Buffer.from(one);
+    for (let count = random.between(1, 3); count > 0; count--) {
+      changed[random.below(changed.length || 1)] = random.below(256);
     }
-    if (list.length === 0) break;
+    return [changed];
+  };
+  const anyFrame = () =>
+    frame(
+      random.below(12),
+      random.below(256),
+      random.below(20),
+      randomBytes(random, random.below(40)),
+    );
+  /** What takes the place of one frame. */
+  const changes: ((one: Buffer) => Buffer[])[] = [
+    () => [],
+    (one) => [random.pick(frames), one],
+    (one) => [anyFrame(), one],
+    (one) => [one.subarray(0, random.between(0, one.length)), randomBytes(random, random.below(3))],
+    overwrite,
+    overwrite,
+  ];
+  const list = [...frames];
+  for (let count = random.below(4); count > 0 && list.length > 0; count--) {
+    const at = random.below(list.length);
+    list.splice(at, 1, ...random.pick(changes)(list[at]!));
   }
   return Buffer.concat(list);
 }
@@ -271,96 +205,62 @@ export class FramesTarget {
   readonly #budget = new MemoryBudget();
   /** The error codes of all GOAWAY frames: a measure of what was covered. */
   readonly errorCodes = new Set<number>();
-  #server = this.#start();
-  #honest = this.#connect();
-  #nextCall = 1;
+  #running = this.#start();
 
-  #start(): GrpcServer {
-    const logger = recordingLogger(this.#lines);
-    return new GrpcServer({
-      tables: [table],
+  #start() {
+    const server = grpcServer({
+      tables: [{ unary, streams: new Map([['/t/Stream', echoStream]]) }],
       maxRequestBytes: 100_000,
-      logger,
-      statusOf: (error) => statusOf(error, logger),
+      logger: recordingLogger(this.#lines),
       maxConcurrentStreams: 50,
       budget: this.#budget,
     });
-  }
-
-  #connect(): RawClient {
     const [near, far] = duplexPair();
-    this.#server.accept(near);
-    const client = new RawClient(far);
-    client.send(opening, largeWindow);
-    return client;
+    server.accept(near);
+    return { server, honest: new GrpcConnection(far, 'a') };
   }
 
   async run(random: SeededRandom): Promise<void> {
     const [near, far] = duplexPair();
-    this.#server.accept(near);
+    this.#running.server.accept(near);
     const client = new RawClient(far);
-    const frames = new FrameGenerator(random).frames(5 + random.below(40));
-    const isWrong = random.below(5) > 0;
-    const sent = Buffer.concat([PREFACE, isWrong ? mutate(frames, random) : Buffer.concat(frames)]);
+    const frames = randomFrames(random, PATHS);
+    const sent = Buffer.concat([
+      PREFACE,
+      ...(random.chance(0.8) ? [mutate(frames, random)] : frames),
+    ]);
     const step = random.pick([1, 10, 100, 5_000, 65_536]);
     for (let at = 0; at < sent.length; at += step) {
       far.write(sent.subarray(at, at + step));
-      if (random.below(step < 100 ? 100 : 3) === 0) await turn();
+      if (random.chance(step < 100 ? 0.01 : 0.3)) await turn();
     }
     for (let i = 0; i < 4; i++) await turn();
-    if (random.below(8) === 0) {
-      const drained = this.#server.drain(SERVER_STOPPED);
+    if (random.chance(0.12)) {
+      const closed = this.close();
       await turn();
       far.end();
-      this.#honest.socket.end();
-      await drained;
-      this.#server = this.#start();
-      this.#honest = this.#connect();
-      this.#nextCall = 1;
-    } else if (random.below(2) === 0) {
+      await closed;
+      this.#running = this.#start();
+    } else if (random.chance(0.5)) {
       far.end();
     } else {
       near.destroy();
     }
-    for (const { type, payload } of client.frames) {
-      if (type === GOAWAY) this.errorCodes.add(payload.readUInt32BE(4));
-    }
-    await this.#check();
-  }
-
-  async #check(): Promise<void> {
-    const id = this.#nextCall;
-    this.#nextCall += 2;
-    this.#honest.send(callOf(id, '/t/Now', `call ${id}`));
-    const { status, body } = await this.#honest.outcome(id);
-    assert.deepEqual(
-      [status, body.subarray(5).toString()],
-      [0, `call ${id}`],
-      'another client got a wrong response',
-    );
-    this.#honest.frames.length = 0;
-
-    const left = () => ({ handlers: open, bytes: this.#budget.bytes });
-    const nothing = { handlers: 0, bytes: 0 };
-    for (
-      let turns = 0;
-      turns < 200_000 && JSON.stringify(left()) !== JSON.stringify(nothing);
-      turns++
-    ) {
-      await turn();
-    }
-    assert.deepEqual(left(), nothing, 'the server has not released everything');
-
-    const unexpected = this.#lines.filter(
-      ({ level, message: text }) => level === 'error' && !/^request failed/.test(text),
-    );
-    assert.deepEqual(unexpected, [], 'the server logged an unexpected error');
+    for (const { payload } of client.of(0, GOAWAY)) this.errorCodes.add(payload.readUInt32BE(4));
     assert.ok(!this.errorCodes.has(ErrorCode.INTERNAL_ERROR), 'the server sent INTERNAL_ERROR');
-    this.#lines.length = 0;
+
+    const request = randomBytes(random, 8);
+    const { status, body } = await this.#running.honest.call('/t/Now', request, 60_000);
+    assert.deepEqual([status, body], [0, framed(request)], 'another client got a wrong response');
+    await until('the server has released everything', () => open.size + this.#budget.bytes === 0);
+    const errors = this.#lines
+      .splice(0)
+      .filter((line) => line.level === 'error' && !line.message.startsWith('request failed'));
+    assert.deepEqual(errors, [], 'the server logged an unexpected error');
   }
 
   async close(): Promise<void> {
-    this.#honest.socket.end();
-    await this.#server.drain(SERVER_STOPPED);
+    this.#running.honest.socket.end();
+    await this.#running.server.drain(SERVER_STOPPED);
   }
 }

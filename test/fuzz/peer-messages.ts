@@ -22,21 +22,15 @@ import { seal } from '../../src/storage/checksums.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 import { HOSTILE } from '../member/peer-port.js';
-import { randomBytes } from '../rpc/random-message.js';
+import { randomBytes, randomMessage } from '../rpc/random-message.js';
 
 /*
  * Messages that are almost right. Purely random ones hardly ever pass the first check: they have
  * another sender, another term, and keys that do not exist.
  */
 
-const MAX_DEPTH = 6;
-
-function likelyValue(
-  random: SeededRandom,
-  { kind, message, isKey, isBig }: Field,
-  depth: number,
-): unknown {
-  if (message) return likelyMessage(random, message, depth + 1);
+/** Fields have few different values, so that messages refer to each other. */
+function likelyScalar(random: SeededRandom, { kind, isKey, isBig }: Field): unknown {
   if (kind === 'bool') return random.below(3) === 0;
   if (kind === 'string' || kind === 'bytes') {
     const text = random.pick(['', '\0', 'a', 'a', 'b', 'c', 'root']);
@@ -51,26 +45,14 @@ function likelyValue(
   return isBig ? BigInt(value) : value;
 }
 
-/** A message whose fields have few different values, so that messages refer to each other. */
-function likelyMessage<T>(random: SeededRandom, type: MessageType<T>, depth = 0): T {
-  const message: Record<string, unknown> = {};
-  for (const field of type.fields()) {
-    if (random.below(3) === 0 || (field.message && depth >= MAX_DEPTH)) continue;
-    const value = () => likelyValue(random, field, depth);
-    if (field.oneof) {
-      if (!message[field.oneof] || random.chance(0.3)) {
-        message[field.oneof] = { case: field.property, value: value() };
-      }
-    } else {
-      message[field.property] = field.isRepeated
-        ? Array.from({ length: random.below(4) }, value)
-        : value();
-    }
-  }
-  return message as T;
-}
+const likelyMessage = <T>(random: SeededRandom, type: MessageType<T>): T =>
+  randomMessage(random, type, likelyScalar);
 
-const REQUESTS: readonly (readonly [CommandKind, MessageType<unknown>, AuthOperation?])[] = [
+type Command = readonly [CommandKind, MessageType<unknown>, AuthOperation?];
+
+const { auth } = CommandKind;
+const TXN: Command = [CommandKind.txn, etcd.TxnRequest];
+const COMMANDS: readonly Command[] = [
   [CommandKind.put, etcd.PutRequest],
   [CommandKind.deleteRange, etcd.DeleteRangeRequest],
   [CommandKind.compact, etcd.CompactionRequest],
@@ -79,14 +61,14 @@ const REQUESTS: readonly (readonly [CommandKind, MessageType<unknown>, AuthOpera
   [CommandKind.leaseExpire, commands.LeaseExpire],
   [CommandKind.leaseCheckpoint, commands.LeaseCheckpoints],
   [CommandKind.alarm, commands.Alarm],
-  [CommandKind.auth, commands.Authenticate, AuthOperation.authenticate],
-  [CommandKind.auth, etcd.AuthUserAddRequest, AuthOperation.userAdd],
-  [CommandKind.auth, etcd.AuthUserDeleteRequest, AuthOperation.userDelete],
-  [CommandKind.auth, etcd.AuthUserChangePasswordRequest, AuthOperation.userChangePassword],
-  [CommandKind.auth, etcd.AuthUserGrantRoleRequest, AuthOperation.userGrantRole],
-  [CommandKind.auth, etcd.AuthRoleAddRequest, AuthOperation.roleAdd],
-  [CommandKind.auth, etcd.AuthRoleDeleteRequest, AuthOperation.roleDelete],
-  [CommandKind.auth, etcd.AuthRoleGrantPermissionRequest, AuthOperation.roleGrantPermission],
+  [auth, commands.Authenticate, AuthOperation.authenticate],
+  [auth, etcd.AuthUserAddRequest, AuthOperation.userAdd],
+  [auth, etcd.AuthUserDeleteRequest, AuthOperation.userDelete],
+  [auth, etcd.AuthUserChangePasswordRequest, AuthOperation.userChangePassword],
+  [auth, etcd.AuthUserGrantRoleRequest, AuthOperation.userGrantRole],
+  [auth, etcd.AuthRoleAddRequest, AuthOperation.roleAdd],
+  [auth, etcd.AuthRoleDeleteRequest, AuthOperation.roleDelete],
+  [auth, etcd.AuthRoleGrantPermissionRequest, AuthOperation.roleGrantPermission],
 ];
 
 /** A command that can be decoded, but that no service has checked. Never a membership change. */
@@ -99,8 +81,7 @@ export function likelyCommand(random: SeededRandom): Buffer {
     });
     return encodeCommand(CommandKind.publishMember, 1, 1, published);
   }
-  const txn = [CommandKind.txn, etcd.TxnRequest] as (typeof REQUESTS)[number];
-  const [kind, type, operation] = random.chance(0.4) ? txn : random.pick(REQUESTS);
+  const [kind, type, operation] = random.chance(0.4) ? TXN : random.pick(COMMANDS);
   const request = type.encode(likelyMessage(random, type));
   const caller = random.chance(0.2) ? { user: 'root', revision: random.below(3) } : null;
   return encodeCommand(
@@ -144,116 +125,100 @@ function likelyEntry(
   return makeEntry(index, term, payload, random.chance(0.9) ? next : null);
 }
 
-type Request = { [N in RpcName]: [N, Rpcs[N]['args']] }[RpcName];
+/** The requests that only a leader sends, and the others. Some are more frequent. */
+const OF_LEADERS: RpcName[] = [
+  'appendEntries',
+  'appendEntries',
+  'appendEntries',
+  'installSnapshot',
+  'timeoutNow',
+];
+const OF_OTHERS: RpcName[] = [
+  'forwardProposals',
+  'forwardProposals',
+  'forwardRequest',
+  'readIndex',
+  'requestVote',
+  'callPeer',
+];
 
-/** A request of HOSTILE whose term and indexes are near to those of its receiver. */
+/** A request of HOSTILE whose term and indexes are close to those of its receiver. */
 export function likelyRequest(
   random: SeededRandom,
-  { term: currentTerm, role, log, commitIndex }: RaftStatus,
-): Request {
-  const near = (value: number): number =>
+  { term: theirs, role, log, commitIndex }: RaftStatus,
+) {
+  const near = (value: number) =>
     random.chance(0.9)
       ? value
       : random.pick([0, Math.max(0, value - 1), value + 1, 2 ** 48, 2 ** 53 - 9]);
+  const isLeader = role === 'leader';
   // A higher term ends the leadership, so it is rare.
-  const term =
-    role === 'leader' && random.chance(0.9) ? currentTerm : near(Math.max(1, currentTerm));
-  const isRequestOfLeader = random.chance(role === 'leader' ? 0.1 : 0.8);
-  const names = isRequestOfLeader
-    ? ([
-        'appendEntries',
-        'appendEntries',
-        'appendEntries',
-        'installSnapshot',
-        'timeoutNow',
-      ] as const)
-    : ([
-        'forwardProposals',
-        'forwardProposals',
-        'forwardRequest',
-        'readIndex',
-        'requestVote',
-        'callPeer',
-      ] as const);
-  const name = random.pick(names);
-  switch (name) {
-    case 'appendEntries': {
+  const term = isLeader && random.chance(0.9) ? theirs : near(Math.max(1, theirs));
+  const sender = { term, leaderId: HOSTILE, originId: HOSTILE, candidateId: HOSTILE };
+  const { configuration } = log;
+  const requests: { [N in RpcName]: () => Rpcs[N]['args'] } = {
+    appendEntries() {
       const prevLogIndex = near(log.lastIndex);
-      const prevLogTerm = near(log.termAt(prevLogIndex) ?? 0);
-      const entryAt = (_: unknown, position: number) =>
-        likelyEntry(random, prevLogIndex + 1 + position, near(term), log.configuration);
-      const entries = Array.from({ length: random.below(4) }, entryAt);
       const leaderCommit = near(prevLogIndex + random.below(4));
-      return [
-        name,
-        {
-          term,
-          leaderId: HOSTILE,
-          prevLogIndex,
-          prevLogTerm,
-          entries,
-          leaderCommit,
-          round: near(0),
-          replicatedIndex: leaderCommit,
-          leaderSavedIndex: leaderCommit,
-          prevLogChecksum: 0,
-          logSummary: undefined,
-        },
-      ];
-    }
-    case 'installSnapshot': {
-      const snapshot = {
-        index: near(commitIndex + 1),
-        term: near(term),
-        configuration: log.configuration,
+      return {
+        ...sender,
+        prevLogIndex,
+        prevLogTerm: near(log.termAt(prevLogIndex) ?? 0),
+        entries: Array.from({ length: random.below(4) }, (_, position) =>
+          likelyEntry(random, prevLogIndex + 1 + position, near(term), configuration),
+        ),
+        leaderCommit,
+        round: near(0),
+        replicatedIndex: leaderCommit,
+        leaderSavedIndex: leaderCommit,
+        prevLogChecksum: 0,
+        logSummary: undefined,
       };
-      const chunk = {
-        ...likelyMessage(random, SnapshotChunk),
-        table: random.pick(['meta', 'lease', 'member', '']),
+    },
+    installSnapshot() {
+      const table = random.pick(['meta', 'lease', 'member', '']);
+      const chunk = SnapshotChunk.encode({ ...likelyMessage(random, SnapshotChunk), table });
+      return {
+        ...sender,
+        snapshot: { index: near(commitIndex + 1), term: near(term), configuration },
+        data: random.chance(0.8) ? seal(chunk) : randomBytes(random, 9),
+        transferId: near(1),
+        offset: near(0),
+        done: random.chance(0.5),
       };
-      const data = random.chance(0.8) ? seal(SnapshotChunk.encode(chunk)) : randomBytes(random, 9);
-      const position = { transferId: near(1), offset: near(0), done: random.chance(0.5) };
-      return [name, { term, leaderId: HOSTILE, snapshot, data, ...position }];
-    }
-    case 'timeoutNow':
-      return [name, { term, leaderId: HOSTILE }];
-    case 'requestVote':
-      return [name, { ...likelyMessage(random, RequestVoteArgs), term, candidateId: HOSTILE }];
-    case 'forwardProposals': {
-      const proposals = Array.from({ length: random.below(5) }, () => likelyPayload(random));
-      return [name, { term, originId: HOSTILE, proposals, usesReserve: false }];
-    }
-    case 'forwardRequest': {
-      const change = memberChangeMessage(likelyChange(random));
+    },
+    forwardProposals: () => ({
+      ...sender,
+      proposals: Array.from({ length: random.below(5) }, () => likelyPayload(random)),
+      usesReserve: false,
+    }),
+    forwardRequest() {
+      if (random.chance(0.5)) {
+        const value = likelyMessage(random, LeaseTimesRequest);
+        return { ...sender, request: { case: 'leaseTimes', value } };
+      }
       const value = {
         bootId: near(1),
         sequence: near(random.below(99)),
         isRepeated: random.chance(0.3),
-        change,
+        change: memberChangeMessage(likelyChange(random)),
       };
-      const leaseTimes = {
-        case: 'leaseTimes',
-        value: likelyMessage(random, LeaseTimesRequest),
-      } as const;
-      const request = random.chance(0.5) ? leaseTimes : ({ case: 'memberChange', value } as const);
-      return [name, { term, originId: HOSTILE, request }];
-    }
-    case 'readIndex':
-      return [name, { term, originId: HOSTILE }];
-    case 'callPeer':
-      return [name, { ...likelyMessage(random, PeerRequest), originId: HOSTILE }];
-  }
+      return { ...sender, request: { case: 'memberChange', value } };
+    },
+    requestVote: () => ({ ...likelyMessage(random, RequestVoteArgs), ...sender }),
+    callPeer: () => ({ ...likelyMessage(random, PeerRequest), ...sender }),
+    timeoutNow: () => sender,
+    readIndex: () => sender,
+  };
+  const name = random.pick(random.chance(isLeader ? 0.1 : 0.8) ? OF_LEADERS : OF_OTHERS);
+  return { name, args: requests[name]() };
 }
 
 /** A response of the right kind with random content, mostly in the term of the request. */
 export function likelyResponse(random: SeededRandom, { number, request }: PeerMessage): Buffer {
-  const field = PeerMessage.fields().find(
-    ({ property }) => property === `${request?.case}Reply`,
-  ) as Field;
-  const value = likelyValue(random, field, 0) as { term?: number };
+  const name = `${request?.case}Reply`;
+  const type = PeerMessage.fields().find(({ property }) => property === name)!.message!;
+  const value = likelyMessage(random, type) as { term?: number };
   if (request && 'term' in request.value && random.chance(0.95)) value.term = request.value.term;
-  return PeerMessage.encode({
-    number,
-    response: { case: field.property, value } as PeerMessage['response'],
-  });
+  return PeerMessage.encode({ number, response: { case: name, value } as PeerMessage['response'] });
 }

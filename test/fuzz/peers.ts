@@ -1,22 +1,13 @@
 import assert from 'node:assert/strict';
-import type { Member } from '../../src/member/member.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import { Status } from '../../src/rpc/status.js';
-import { MalformedMessageError } from '../../src/rpc/wire.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
-import {
-  decodeArgs,
-  encodeArgs,
-  encodeReply,
-  receivedReply,
-  type RpcName,
-} from '../../src/transport/messages.js';
 import { PREFACE, RawClient } from '../http2/raw-client.js';
 import { HONEST, HOSTILE, RawPeer, startBehindPeerPort } from '../member/peer-port.js';
 import { put } from '../member/support.js';
 import { damagedMessage } from '../rpc/random-message.js';
 import { until } from '../until.js';
-import { FrameGenerator, mutate } from './frames.js';
+import { mutate, randomFrames } from './frames.js';
 import { likelyRequest, likelyResponse } from './peer-messages.js';
 
 type Started = Awaited<ReturnType<typeof startBehindPeerPort>>;
@@ -26,7 +17,7 @@ const PATHS = Object.values(RaftService).map(({ path }) => path);
  * A stream with a malformed message ends with one of these. Others mean that the server has not
  * recognized it.
  */
-const ENDS: readonly number[] = [
+const ENDS: number[] = [
   Status.INVALID_ARGUMENT,
   Status.FAILED_PRECONDITION,
   Status.PERMISSION_DENIED,
@@ -42,18 +33,15 @@ const DIVERGED = /has diverged from the log of member/;
  * running, answer another peer, and start again with the data that it has then.
  */
 export class PeersTarget {
-  /** How many requests of the hostile peer got a reply, by RPC. */
-  readonly replies = new Map<string, number>();
+  /** The RPCs of the hostile peer that got a reply. */
+  readonly replies = new Set<string>();
 
   async run(random: SeededRandom): Promise<void> {
-    for (let round = 0; round < 20; round++) checkCodecs(damagedMessage(random, PeerMessage));
     const cleanups: (() => unknown)[] = [];
     try {
       const role = random.chance(0.5) ? 'leader' : 'follower';
-      await this.#attack(
-        await startBehindPeerPort({ after: (run) => cleanups.push(run) }, role),
-        random,
-      );
+      const started = await startBehindPeerPort({ after: (run) => cleanups.push(run) }, role);
+      await this.#attack(started, random);
     } finally {
       for (const run of cleanups) await run();
     }
@@ -62,7 +50,12 @@ export class PeersTarget {
   async #attack(started: Started, random: SeededRandom): Promise<void> {
     const { member, failures, lines, url } = started;
     const honest = await started.connect(HONEST);
-    if (random.below(4) === 0) await sendFrames(url, random);
+    if (random.chance(0.25)) {
+      const client = await RawClient.connect(new URL(url).host);
+      client.send(PREFACE, mutate(randomFrames(random, PATHS), random));
+      // The member closes the connection when it has read everything.
+      await new Promise((resolve) => client.socket.end().once('close', resolve));
+    }
     for (let round = 0; round < 10; round++) await this.#stream(started, random);
 
     const status = await honest.ask('callPeer', {
@@ -91,18 +84,24 @@ export class PeersTarget {
     peer.onRequest = (request) => {
       if (responsesLeft-- > 0) peer.send(likelyResponse(responses, request));
     };
-    if (random.below(10) > 0) await peer.introduce(random.chance(0.5));
-    askLeader(member);
+    if (random.chance(0.9)) await peer.introduce(random.chance(0.5));
+    if (!member.isLeader) {
+      // A follower forwards these requests of clients. Their outcome depends on the lies.
+      void Promise.allSettled([
+        put(member, 'k'),
+        member.linearizableRead(),
+        member.leaseKeepAlive(1n),
+        member.membership.change({ kind: 'remove', id: 9n }),
+      ]);
+    }
     for (let count = random.below(20); count > 0 && peer.status === null; count--) {
-      if (random.below(20) === 0) {
+      if (random.chance(0.05)) {
         peer.send(damagedMessage(random, PeerMessage));
         continue;
       }
-      const [name, args] = likelyRequest(random, member.consensus);
+      const { name, args } = likelyRequest(random, member.consensus);
       const response = peer.ask(name, args).then((received) => {
-        if (received && received.case !== 'failure') {
-          this.replies.set(name, (this.replies.get(name) ?? 0) + 1);
-        }
+        if (received && received.case !== 'failure') this.replies.add(name);
       });
       // A membership change may wait for long.
       if (name !== 'forwardRequest' && random.chance(0.7)) await response;
@@ -110,55 +109,5 @@ export class PeersTarget {
     peer.send(Buffer.of(0xff));
     const { code, message } = await peer.ended;
     assert.ok(ENDS.includes(code), `the stream ended with status ${code}: ${message}`);
-  }
-
-  close(): Promise<void> {
-    return Promise.resolve();
-  }
-}
-
-/**
- * Requests of clients, which a follower forwards to its leader. Their outcome depends on the lies.
- */
-function askLeader(member: Member): void {
-  if (member.isLeader) return;
-  void Promise.allSettled([
-    put(member, 'k'),
-    member.linearizableRead(),
-    member.leaseKeepAlive(1n),
-    member.membership.change({ kind: 'remove', id: 9n }),
-  ]);
-}
-
-async function sendFrames(url: string, random: SeededRandom): Promise<void> {
-  const client = await RawClient.connect(url.slice('http://'.length));
-  const frames = new FrameGenerator(random, PATHS).frames(5 + random.below(40));
-  client.send(PREFACE, mutate(frames, random));
-  // The member closes the connection when it has read everything.
-  await new Promise((resolve) => client.socket.end().once('close', resolve));
-}
-
-/**
- * Whatever a codec accepts, it must encode again without a difference. It may reject the rest, but
- * only with its own error.
- */
-function checkCodecs(bytes: Buffer): void {
-  const message = decoded(() => PeerMessage.decode(bytes));
-  const name = message?.request?.case;
-  const args = name && decoded(() => decodeArgs(name, bytes));
-  if (args) assert.deepEqual(decodeArgs(name, encodeArgs(name, args)), args, name);
-  const { response } = message ?? {};
-  if (!response || response.case === 'failure') return;
-  const to = response.case.slice(0, -'Reply'.length) as RpcName;
-  const reply = decoded(() => receivedReply(to, response));
-  if (reply) assert.deepEqual(PeerMessage.decode(encodeReply(to, reply)).response, response, to);
-}
-
-function decoded<T>(decode: () => T): T | null {
-  try {
-    return decode();
-  } catch (error) {
-    if (error instanceof MalformedMessageError) return null;
-    throw error;
   }
 }

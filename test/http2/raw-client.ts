@@ -2,34 +2,34 @@ import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { connect } from 'node:net';
 import { Duplex } from 'node:stream';
-import { HpackDecoder } from '../../src/http2/hpack.js';
+import { Flag, FrameType, PREFACE } from '../../src/http2/frames.js';
+import { HpackDecoder, literalField, NOT_INDEXED, stringLiteral } from '../../src/http2/hpack.js';
+import { FrameReader } from '../../src/http2/incoming-frames.js';
 import { until } from '../until.js';
+import type { Metadata } from '../wire/hpack.js';
 
-export const DATA = 0;
-export const HEADERS = 1;
-export const PRIORITY = 2;
-export const RST_STREAM = 3;
-export const SETTINGS = 4;
-export const PUSH_PROMISE = 5;
-export const PING = 6;
-export const GOAWAY = 7;
-export const WINDOW_UPDATE = 8;
-export const CONTINUATION = 9;
-export const END_STREAM = 0x1;
-export const ACK = 0x1;
-export const END_HEADERS = 0x4;
-export const PADDED = 0x8;
-export const PRIORITIZED = 0x20;
-
-export const PREFACE = Buffer.from('PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n');
+export const {
+  DATA,
+  HEADERS,
+  PRIORITY,
+  RST_STREAM,
+  SETTINGS,
+  PUSH_PROMISE,
+  PING,
+  GOAWAY,
+  WINDOW_UPDATE,
+  CONTINUATION,
+} = FrameType;
+export const { END_STREAM, ACK, END_HEADERS, PADDED, PRIORITY: PRIORITIZED } = Flag;
+export { PREFACE, stringLiteral as text };
 
 export interface Frame {
   readonly type: number;
   readonly flags: number;
   readonly stream: number;
   readonly payload: Buffer;
-  /** Only for HEADERS. */
-  readonly headers?: ReadonlyMap<string, string>;
+  /** Empty for other frames than HEADERS. */
+  readonly headers: ReadonlyMap<string, string>;
 }
 
 /** How a call ended. */
@@ -49,12 +49,8 @@ export function frame(
   stream = 0,
   payload: Uint8Array = Buffer.alloc(0),
 ): Buffer {
-  const header = Buffer.alloc(9);
-  header.writeUIntBE(payload.length, 0, 3);
-  header[3] = type;
-  header[4] = flags;
-  header.writeUInt32BE(stream, 5);
-  return Buffer.concat([header, payload]);
+  const length = uint32(payload.length).subarray(1);
+  return Buffer.concat([length, Buffer.of(type, flags), uint32(stream), payload]);
 }
 
 export function uint32(value: number): Buffer {
@@ -64,31 +60,26 @@ export function uint32(value: number): Buffer {
 }
 
 export function setting(id: number, value: number): Buffer {
-  return Buffer.concat([Buffer.from([0, id]), uint32(value)]);
+  return Buffer.concat([Buffer.of(0, id), uint32(value)]);
 }
 
-/** A string literal without Huffman coding, shorter than 127 bytes. */
-export const text = (value: string): Buffer =>
-  Buffer.concat([Buffer.from([value.length]), Buffer.from(value, 'latin1')]);
-
 /** A literal field without indexing. */
-export const field = (name: string, value: string): Buffer =>
-  Buffer.concat([Buffer.from([0]), text(name), text(value)]);
+export const field = (name: string, value: string) => literalField(NOT_INDEXED, name, value);
 
 /** The header block of a call, without indexing. */
-export function headersOf(path: string, ...more: (readonly [string, string])[]): Buffer {
+export function headersOf(path: string, ...more: Metadata): Buffer {
   return Buffer.concat([
-    Buffer.from([0x83, 0x86, 0x04]),
-    text(path),
+    Buffer.of(0x83, 0x86, 0x04),
+    stringLiteral(path),
     field('content-type', 'application/grpc'),
     field('te', 'trailers'),
-    ...more.map(([name, value]) => field(name, value)),
+    ...more.map((one) => field(...one)),
   ]);
 }
 
 export function message(content: Uint8Array | string, flag = 0): Buffer {
   const bytes = Buffer.from(content);
-  return Buffer.concat([Buffer.from([flag]), uint32(bytes.length), bytes]);
+  return Buffer.concat([Buffer.of(flag), uint32(bytes.length), bytes]);
 }
 
 export const opening = Buffer.concat([PREFACE, frame(SETTINGS)]);
@@ -97,18 +88,15 @@ export const opening = Buffer.concat([PREFACE, frame(SETTINGS)]);
 export const largeWindow = frame(WINDOW_UPDATE, 0, 0, uint32(2 ** 31 - 1 - 65_535));
 
 /** The HEADERS frame of a call, without END_STREAM. */
-export const openCall = (
-  stream: number,
-  path: string,
-  ...more: (readonly [string, string])[]
-): Buffer => frame(HEADERS, END_HEADERS, stream, headersOf(path, ...more));
+export const openCall = (stream: number, path: string, ...more: Metadata): Buffer =>
+  frame(HEADERS, END_HEADERS, stream, headersOf(path, ...more));
 
 /** All frames of a call with one message. */
 export function callOf(
   stream: number,
   path: string,
   content: Uint8Array | string = '',
-  ...more: [string, string][]
+  ...more: Metadata
 ): Buffer {
   return Buffer.concat([
     openCall(stream, path, ...more),
@@ -121,11 +109,17 @@ export class RawClient {
   readonly frames: Frame[] = [];
   /** The server has closed the connection. */
   isClosed = false;
-  #pending: Buffer = Buffer.alloc(0);
   readonly #decoder = new HpackDecoder(Infinity);
 
   constructor(readonly socket: Duplex) {
-    socket.on('data', (bytes: Buffer) => this.#receive(bytes));
+    const reader = new FrameReader((type, flags, stream, bytes, start, end) => {
+      const payload = Buffer.from(bytes.subarray(start, end));
+      const headers = new Map<string, string>();
+      const fields = type === HEADERS ? this.#decoder.decode(bytes, start, end) : [];
+      for (let at = 0; at < fields.length; at += 2) headers.set(fields[at]!, fields[at + 1]!);
+      this.frames.push({ type, flags, stream, payload, headers });
+    }, Buffer.alloc(0));
+    socket.on('data', (bytes: Buffer) => reader.push(bytes));
     socket.on('error', () => undefined); // the server may reset the connection
     socket.on('close', () => (this.isClosed = true));
     socket.on('end', () => (this.isClosed = true));
@@ -168,7 +162,7 @@ export class RawClient {
     const last = heads.at(-1)?.headers;
     const isReply = heads.some(({ flags }) => (flags & END_STREAM) !== 0);
     return {
-      http: heads[0]?.headers?.get(':status'),
+      http: heads[0]?.headers.get(':status'),
       status: Number(last?.get('grpc-status') ?? NaN),
       message: last?.get('grpc-message') ?? '',
       body: Buffer.concat(this.of(stream, DATA).map(({ payload }) => payload)),
@@ -183,45 +177,23 @@ export class RawClient {
     assert.ok(last, 'the server closed the connection without GOAWAY');
     return last.payload.readUInt32BE(4);
   }
-
-  #receive(bytes: Buffer): void {
-    this.#pending = this.#pending.length === 0 ? bytes : Buffer.concat([this.#pending, bytes]);
-    while (this.#pending.length >= 9) {
-      const end = 9 + this.#pending.readUIntBE(0, 3);
-      if (this.#pending.length < end) break;
-      const [type = 0, flags = 0] = this.#pending.subarray(3, 5);
-      const stream = this.#pending.readUInt32BE(5);
-      const payload = Buffer.from(this.#pending.subarray(9, end));
-      const headers = type === HEADERS ? { headers: this.#headersIn(payload) } : {};
-      this.frames.push({ type, flags, stream, payload, ...headers });
-      this.#pending = this.#pending.subarray(end);
-    }
-  }
-
-  #headersIn(block: Buffer): ReadonlyMap<string, string> {
-    const fields = this.#decoder.decode(block, 0, block.length);
-    return new Map(
-      fields.flatMap((name, at) => (at % 2 === 0 ? [[name, fields[at + 1] ?? '']] : [])),
-    );
-  }
 }
 
 /** Two ends of a connection without a network. */
 export function duplexPair(): [Duplex, Duplex] {
-  const ends: Duplex[] = [0, 1].map(
-    (own) =>
-      new Duplex({
-        read() {},
-        write(chunk: Buffer, _encoding, done) {
-          // Passes on the same buffer without a copy, as a stream may.
-          (ends[1 - own] as Duplex).push(chunk);
-          setImmediate(done);
-        },
-        final(done) {
-          (ends[1 - own] as Duplex).push(null);
-          done();
-        },
-      }),
-  );
-  return [ends[0] as Duplex, ends[1] as Duplex];
+  const endFacing = (other: 0 | 1) =>
+    new Duplex({
+      read() {},
+      write(chunk, _encoding, done) {
+        // Passes on the same buffer without a copy, as a stream may.
+        ends[other].push(chunk);
+        setImmediate(done);
+      },
+      final(done) {
+        ends[other].push(null);
+        done();
+      },
+    });
+  const ends: [Duplex, Duplex] = [endFacing(1), endFacing(0)];
+  return ends;
 }

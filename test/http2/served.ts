@@ -6,30 +6,27 @@ import { silentLogger } from '../../src/lib/logger.js';
 import type {
   CallContext,
   ServerStream,
-  ServiceTable,
   StreamHandler,
   UnaryHandler,
   UnaryReply,
 } from '../../src/rpc/handlers.js';
-import { atEnd, MAX_REQUEST_BYTES, serve, type Served } from '../api/server.js';
+import { atEnd, MAX_REQUEST_BYTES, serve } from '../api/server.js';
 import { RawClient } from './raw-client.js';
 
 export const ECHO = '/test.T/Echo';
 export const WAIT = '/test.T/Wait';
 export const STREAM = '/test.T/Stream';
 
-/** Records what the handlers received. */
-export interface Seen {
-  readonly requests: Buffer[];
-  readonly events: string[];
-  readonly contexts: CallContext[];
-  readonly replies: UnaryReply[];
-  readonly streams: ServerStream[];
-}
-
 /** Echo returns the request. Wait and Stream let the test reply through `seen`. */
-export function testTable(): { table: ServiceTable; seen: Seen } {
-  const seen: Seen = { requests: [], events: [], contexts: [], replies: [], streams: [] };
+export function testTable() {
+  /** What the handlers received. */
+  const seen = {
+    requests: [] as Buffer[],
+    events: [] as string[],
+    contexts: [] as CallContext[],
+    replies: [] as UnaryReply[],
+    streams: [] as ServerStream[],
+  };
   const { requests, events, contexts, replies, streams } = seen;
   const echo: UnaryHandler = (request, context, reply) => {
     requests.push(Buffer.from(request));
@@ -57,6 +54,8 @@ export function testTable(): { table: ServiceTable; seen: Seen } {
   return { table: { unary, streams: new Map([[STREAM, open]]) }, seen };
 }
 
+export type Seen = ReturnType<typeof testTable>['seen'];
+
 /** Connects a client that is disconnected after all tests of the file. */
 export async function connectRaw(hostAndPort: string): Promise<RawClient> {
   const client = await RawClient.connect(hostAndPort);
@@ -65,9 +64,7 @@ export async function connectRaw(hostAndPort: string): Promise<RawClient> {
 }
 
 /** A server with these methods. */
-export async function serveTest(
-  options: Partial<ClientListenerOptions> = {},
-): Promise<Served & { readonly seen: Seen; readonly dial: () => Promise<RawClient> }> {
+export async function serveTest(options: Partial<ClientListenerOptions> = {}) {
   const { table, seen } = testTable();
   const served = await serve({ tables: [table], ...options });
   return { ...served, seen, dial: () => connectRaw(served.hostAndPort) };

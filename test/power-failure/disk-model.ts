@@ -1,35 +1,35 @@
+import assert from 'node:assert/strict';
 import { mkdirSync, writeFileSync } from 'node:fs';
 import { basename, dirname, join } from 'node:path';
-import type { Random } from '../../src/raft/ports.js';
+import type { SeededRandom } from '../../src/testing/simulation/random.js';
 import type { Step } from './trace.js';
-
-/** Bytes that are written to a file, or null if it is truncated to zero. */
-interface Write {
-  readonly step: number;
-  readonly offset: number;
-  readonly data: Buffer | null;
-}
 
 class File {
   /** The synced content. */
   durable: Buffer = Buffer.alloc(0);
-  /** Changes since the last sync. */
-  pending: Write[] = [];
-  sizeBytes = 0;
+  /** The content after each change since the last sync. */
+  readonly pending: { step: number; content: Buffer }[] = [];
   /** Where the next `write` begins. */
   position = 0;
+
+  get current(): Buffer {
+    return this.pending.at(-1)?.content ?? this.durable;
+  }
 }
 
-/** The changes of one system call in a directory. They reach the disk together or not at all. */
-interface Change {
-  readonly step: number;
-  readonly names: ReadonlyMap<string, File | Directory | null>;
-}
+/** What a directory contains. Null in a change removes the name. */
+type Names = Record<string, File | Directory | null>;
 
 class Directory {
-  readonly durable = new Map<string, File | Directory>();
-  readonly current = new Map<string, File | Directory>();
-  pending: Change[] = [];
+  readonly durable: Names = {};
+  readonly current: Names = {};
+  /** The changes of one system call reach the disk together or not at all. */
+  readonly pending: { step: number; names: Names }[] = [];
+
+  change(step: number, names: Names): void {
+    Object.assign(this.current, names);
+    this.pending.push({ step, names });
+  }
 }
 
 /** A place in raftkv or LevelDB that calls sync, described by what it makes durable. */
@@ -53,91 +53,86 @@ export class DiskModel {
   /** The last step that removed a path. */
   readonly #removed = new Map<string, number>();
 
-  /** @param root exists and is synced */
-  constructor(private readonly root: string) {}
-
   /**
-   * @param isIgnored whether syncs at this place of the program have no effect
-   *
-   * @returns the place of a sync that made something durable, else null
+   * @param root exists and is synced
+   * @param ignored the syncs at this place have no effect
    */
-  apply(step: Step, isIgnored: (place: SyncPlace) => boolean = () => false): SyncPlace | null {
-    const number = this.#steps++;
-    if (step.type === 'mark') return null;
-    if (step.type === 'sync') return this.#sync(step, isIgnored);
-    const name = basename(step.path);
-    const directory = this.#directory(dirname(step.path));
-    const found = directory.current.get(name);
-    switch (step.type) {
+  constructor(
+    private readonly root: string,
+    private readonly ignored?: SyncPlace,
+  ) {}
+
+  /** @returns the place of a sync that made something durable, else null */
+  apply(change: Step): SyncPlace | null {
+    const step = this.#steps++;
+    if (change.type === 'mark') return null;
+    if (change.type === 'sync') return this.#sync(change);
+    const { path } = change;
+    const name = basename(path);
+    const directory = this.#find(dirname(path));
+    assert.ok(directory instanceof Directory, `the directory of ${path} was never created`);
+    const found = directory.current[name] ?? null;
+    switch (change.type) {
       case 'create':
       case 'open':
         if (!(found instanceof File)) {
-          change(directory, number, [[name, new File()]]);
-        } else if (step.type === 'create' && found.sizeBytes > 0) {
-          found.pending.push({ step: number, offset: 0, data: null });
-          found.sizeBytes = found.position = 0;
+          directory.change(step, { [name]: new File() });
+        } else if (change.type === 'create' && found.current.length > 0) {
+          found.pending.push({ step, content: Buffer.alloc(0) });
+          found.position = 0;
         }
         break;
       case 'makeDirectory':
-        change(directory, number, [[name, new Directory()]]);
+        directory.change(step, { [name]: new Directory() });
         break;
       case 'append':
       case 'write': {
-        if (!(found instanceof File)) {
-          throw new Error(`${step.path} is written and was never created`);
-        }
-        const offset = step.type === 'append' ? found.sizeBytes : found.position;
-        const end = offset + step.data.length;
-        found.pending.push({ step: number, offset, data: step.data });
-        found.sizeBytes = Math.max(found.sizeBytes, end);
-        if (step.type === 'write') found.position = end;
+        assert.ok(found instanceof File, `${path} is written and was never created`);
+        const { current } = found;
+        const offset = change.type === 'append' ? current.length : found.position;
+        const end = offset + change.data.length;
+        const content = Buffer.concat([current], Math.max(current.length, end));
+        change.data.copy(content, offset);
+        found.pending.push({ step, content });
+        if (change.type === 'write') found.position = end;
         break;
       }
-      case 'rename': {
-        if (dirname(step.to) !== dirname(step.path)) {
-          throw new Error(`${step.path} is renamed into another directory`);
-        }
-        const moved = [basename(step.to), found ?? null] as const;
-        change(directory, number, [[name, null], moved]);
+      case 'rename':
+        assert.equal(dirname(change.to), dirname(path), `${path} moves to another directory`);
+        directory.change(step, { [name]: null, [basename(change.to)]: found });
         break;
-      }
       case 'remove':
-        this.#removed.set(step.path, number);
-        change(directory, number, [[name, null]]);
-        break;
+        this.#removed.set(path, step);
+        directory.change(step, { [name]: null });
     }
     return null;
   }
 
-  #sync(
-    sync: Extract<Step, { type: 'sync' }>,
-    isIgnored: (place: SyncPlace) => boolean,
-  ): SyncPlace | null {
-    const { path, begun } = sync;
-    const node =
-      path === this.root ? this.#root : this.#directory(dirname(path)).current.get(basename(path));
+  #sync({ path, begun, by }: Extract<Step, { type: 'sync' }>): SyncPlace | null {
+    const node = this.#find(path);
     // Removed during the sync.
-    if (node === undefined && (this.#removed.get(path) ?? -1) >= begun) return null;
-    if (node === undefined) throw new Error(`${path} is synced and was never created`);
+    if (!node && (this.#removed.get(path) ?? -1) >= begun) return null;
+    assert.ok(node, `${path} is synced and was never created`);
     // Changes during the sync may not be included.
-    const isCovered = ({ step }: { readonly step: number }) => step < begun;
-    const covered = (node.pending as readonly { readonly step: number }[]).filter(isCovered).length;
-    if (covered === 0) return null;
-    const place = placeOf(
-      sync,
-      node instanceof File ? [] : [...node.pending[covered - 1]!.names.keys()],
-    );
-    if (isIgnored(place)) return place;
-    if (node instanceof File) node.durable = written(node.durable, node.pending.splice(0, covered));
-    else for (const { names } of node.pending.splice(0, covered)) rewrite(node.durable, names);
+    const covered = node.pending.findLastIndex(({ step }) => step < begun) + 1;
+    const last = node.pending[covered - 1];
+    if (!last) return null;
+    const what =
+      'names' in last
+        ? describeNames(Object.keys(last.names))
+        : `content of ${kindOf(basename(path))}`;
+    const place = `${by}: ${what}`;
+    if (place === this.ignored) return place;
+    if (node instanceof File) node.durable = node.pending.splice(0, covered).at(-1)!.content;
+    else
+      for (const { names } of node.pending.splice(0, covered)) Object.assign(node.durable, names);
     return place;
   }
 
-  #directory(path: string): Directory {
+  #find(path: string): File | Directory | null {
     if (path === this.root) return this.#root;
-    const found = this.#directory(dirname(path)).current.get(basename(path));
-    if (!(found instanceof Directory)) throw new Error(`${path} is used and was never created`);
-    return found;
+    const parent = this.#find(dirname(path));
+    return (parent instanceof Directory && parent.current[basename(path)]) || null;
   }
 
   /** The content of the disk after a power cut. */
@@ -147,7 +142,7 @@ export class DiskModel {
 }
 
 /** The content of a directory, by name. */
-export type Image = ReadonlyMap<string, Image | Buffer>;
+export type Image = Map<string, Image | Buffer>;
 
 /** @param target an empty directory */
 export function writeImage(target: string, image: Image): void {
@@ -162,46 +157,12 @@ export function writeImage(target: string, image: Image): void {
   }
 }
 
-function change(
-  directory: Directory,
-  step: number,
-  changed: readonly (readonly [string, File | Directory | null])[],
-): void {
-  const names = new Map(changed);
-  rewrite(directory.current, names);
-  directory.pending.push({ step, names });
-}
-
-function rewrite(
-  names: Map<string, File | Directory>,
-  changed: ReadonlyMap<string, File | Directory | null>,
-): void {
-  for (const [name, node] of changed) {
-    if (node === null) names.delete(name);
-    else names.set(name, node);
-  }
-}
-
-function written(durable: Buffer, writes: readonly Write[]): Buffer {
-  const truncation = writes.findLastIndex(({ data }) => data === null);
-  const kept = truncation === -1 ? durable : Buffer.alloc(0);
-  const later = writes.slice(truncation + 1);
-  const ends = later.map(({ offset, data }) => offset + data!.length);
-  const content = Buffer.concat([kept], Math.max(kept.length, ...ends));
-  for (const { offset, data } of later) data!.copy(content, offset);
-  return content;
-}
-
-/** @param names changed last in the synced directory; empty for a file */
-function placeOf(
-  { path, by }: Extract<Step, { type: 'sync' }>,
-  names: readonly string[],
-): SyncPlace {
-  if (names.length === 0) return `${by}: content of ${kindOf(basename(path))}`;
-  const isDatabase = names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name));
-  if (isDatabase) return `${by}: names in a database`;
-  if (names[0]!.endsWith('.meta.part')) return `${by}: name of *.meta`;
-  return `${by}: name of ${names.map(kindOf).reverse().join(', was ')}`;
+/** @param names changed last in a synced directory */
+function describeNames(names: string[]): string {
+  if (names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name)))
+    return 'names in a database';
+  if (names[0]!.endsWith('.meta.part')) return 'name of *.meta';
+  return `name of ${names.map(kindOf).reverse().join(', was ')}`;
 }
 
 function kindOf(name: string): string {
@@ -212,24 +173,19 @@ function kindOf(name: string): string {
 }
 
 function imageOf({ durable, pending }: Directory, cut: PowerCut): Image {
-  const names = new Map(durable);
+  const names = { ...durable };
   const kept = pending.filter((_change, place) => cut.keepsNames(place, pending.length));
-  for (const change of kept) rewrite(names, change.names);
-  const image = new Map<string, Image | Buffer>();
-  for (const [name, node] of names) {
-    if (node instanceof Directory) {
-      image.set(name, imageOf(node, cut));
-    } else {
-      // LevelDB writes the name of a table into its MANIFEST and syncs the directory some
-      // microseconds later. It assumes that file systems do not write the first without the second
-      // meanwhile, and so does this model.
-      const isEarly = name.startsWith('MANIFEST') && kept.length < pending.length;
-      const isWhole = node.pending.length === 0 || isEarly;
-      image.set(
-        name,
-        isWhole ? node.durable : cut.contentOf(node.durable, written(node.durable, node.pending)),
-      );
-    }
+  for (const change of kept) Object.assign(names, change.names);
+  const image: Image = new Map();
+  for (const [name, node] of Object.entries(names)) {
+    if (node instanceof Directory) image.set(name, imageOf(node, cut));
+    if (!(node instanceof File)) continue;
+    // LevelDB writes the name of a table into its MANIFEST and syncs the directory some
+    // microseconds later. It assumes that file systems do not write the first without the second
+    // meanwhile, and so does this model.
+    const isEarly = name.startsWith('MANIFEST') && kept.length < pending.length;
+    const isWhole = node.pending.length === 0 || isEarly;
+    image.set(name, isWhole ? node.durable : cut.contentOf(node.durable, node.current));
   }
   return image;
 }
@@ -250,17 +206,15 @@ export const corners: readonly PowerCut[] = [
 ];
 
 /** Each name and each piece of a file may or may not have reached the disk. */
-export function randomCut(random: Random): PowerCut {
-  const chance = random.below(101);
-  const happens = () => random.below(100) < chance;
+export function randomCut(random: SeededRandom): PowerCut {
+  const probability = random.unit();
+  const happens = () => random.chance(probability);
   return {
     keepsNames: happens,
-    contentOf: (durable, whole) => {
-      const style = random.below(4);
-      if (style === 0) return durable;
-      if (style === 1) return whole;
-      return torn(durable, whole, random.below(2) === 0 ? 512 : 4096, happens);
-    },
+    contentOf: (durable, whole) =>
+      random.chance(0.5)
+        ? random.pick([durable, whole])
+        : torn(durable, whole, random.pick([512, 4096]), happens),
   };
 }
 

@@ -4,7 +4,7 @@ import { tmpdir } from 'node:os';
 import { join, relative } from 'node:path';
 import { after, before, test } from 'node:test';
 import { SeededRandom } from '../../src/testing/simulation/random.js';
-import { everythingWritten } from './disk-model.js';
+import { everythingWritten, writeImage } from './disk-model.js';
 import { type RecordedLife, recordLife, whyNoRecording } from './recording.js';
 import {
   cutAllAtOnce,
@@ -31,8 +31,8 @@ import {
  * in the program. Each time a promise must break.
  */
 
-/** `node test/tool.js power-failure` makes more. */
-const CUTS_PER_MEMBER = 100;
+/** `CUTS=1000 node test/run.js power-failure` makes more. */
+const CUTS_PER_MEMBER = Number(process.env['CUTS'] ?? 100);
 
 const skip = whyNoRecording();
 const options = { skip, timeout: 300_000 };
@@ -56,18 +56,11 @@ test('the recording contains all writes of the members', options, () => {
   );
   for (const recording of life.recordings) {
     const replay = new Replay(recording);
-    while (!replay.isAtEnd) replay.step();
+    while (replay.next) replay.step();
     const image = mkdtempSync(join(tmpdir(), 'raftkv-power-cut-'));
-    replay.writeImage(image, everythingWritten);
-    const directories = [
-      recording.dataDir,
-      ...(recording.walDir === null ? [] : [recording.walDir]),
-    ];
-    for (const directory of directories) {
-      assert.deepEqual(
-        contentOf(join(image, relative(recording.root, directory))),
-        contentOf(directory),
-      );
+    writeImage(image, replay.disk.imageAfter(everythingWritten));
+    for (const name of recording.directories) {
+      assert.deepEqual(contentOf(join(image, name)), contentOf(join(recording.root, name)));
     }
     rmSync(image, { recursive: true });
   }
@@ -80,7 +73,7 @@ test(
     t.diagnostic(`seed ${seed}`);
     const random = new SeededRandom(seed);
     for (const recording of life.recordings) {
-      assert.deepEqual(await cutAnywhere(recording, CUTS_PER_MEMBER, random), []);
+      await cutAnywhere(recording, CUTS_PER_MEMBER, random);
     }
   },
 );
@@ -89,14 +82,15 @@ test('without the syncs of any one place, a power cut breaks a promise', options
   const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));
   assert.ok(places.includes('raftkv: content of *.meta.part'), places.join('\n'));
   for (const place of places) {
-    await t.test(place, async () => {
-      assert.notEqual(await damageWithout(place, life.recordings), null, 'nothing needs them');
-    });
+    const damage = await damageWithout(place, life.recordings);
+    assert.ok(damage, `nothing needs the syncs for ${place}`);
+    t.diagnostic(`without ${place}: ${damage}`);
   }
 });
 
 test('a power cut of all members loses no acknowledged write', options, async () => {
-  assert.deepEqual(await cutAllAtOnce(life, new SeededRandom(seed)), []);
+  const random = new SeededRandom(seed);
+  for (let cuts = 0; cuts < CUTS_PER_MEMBER; cuts += 100) await cutAllAtOnce(life, random);
 });
 
 /** By path, the files below a directory. */

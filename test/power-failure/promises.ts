@@ -1,4 +1,5 @@
-import { deserialize, serialize } from 'node:v8';
+import assert from 'node:assert/strict';
+import { isDeepStrictEqual } from 'node:util';
 import type { MemberOptions } from '../../src/member/options.js';
 import type { LogIndex, MemberId, Term } from '../../src/raft/messages.js';
 import type { Loaded } from '../../src/raft/ports.js';
@@ -27,11 +28,11 @@ export type Mark =
   /** The member goes on in the belief that the file is replaced. */
   | { readonly type: 'replaced'; readonly file: string; readonly content: Buffer };
 
-export const encodeMark = (mark: Mark): Buffer => serialize(mark);
-export const decodeMark = (bytes: Buffer): Mark => deserialize(bytes) as Mark;
-
 /** What a member has promised so far, and must keep after a power cut. */
 export class Promises {
+  /** The options with which the member must be able to start. */
+  constructor(public options: MemberOptions) {}
+
   #term: Term = 0;
   #votedFor: MemberId | null = null;
   #incarnation = 0;
@@ -46,6 +47,7 @@ export class Promises {
   add(mark: Mark): void {
     switch (mark.type) {
       case 'start':
+        this.options = mark.options;
         return;
       case 'term':
         if (mark.term > this.#term) this.#votedFor = null;
@@ -74,44 +76,30 @@ export class Promises {
     for (const index of this.#entries.keys()) if (index >= conflict[0]) this.#entries.delete(index);
   }
 
-  /** Returns the file with a wrong content; null if all are correct. */
-  brokenByFiles(read: (name: string) => Buffer | null): string | null {
+  /** Throws if a file has a wrong content. */
+  checkFiles(read: (name: string) => Buffer | null): void {
     for (const [name, allowed] of this.#files) {
       const found = read(name);
-      if (
-        allowed.some((content) => (content && found ? content.equals(found) : content === found))
-      ) {
-        continue;
-      }
-      return `${name} ${found === null ? 'is gone' : `is ${JSON.stringify(found.toString('latin1').slice(0, 200))}`}`;
+      const isAllowed = allowed.some((content) => isDeepStrictEqual(content, found));
+      assert.ok(
+        isAllowed,
+        `${name} is ${JSON.stringify(found?.toString('latin1', 0, 200) ?? 'gone')}`,
+      );
     }
-    return null;
   }
 
-  /**
-   * Returns the promise that a member breaks if it starts with these data; null if it keeps all.
-   */
-  brokenBy(
-    { hardState, snapshot, entries }: Loaded,
-    { published }: IncarnationRecord,
-  ): string | null {
+  /** Throws if a member that starts with these data breaks a promise. */
+  check({ hardState, snapshot, entries }: Loaded, { published }: IncarnationRecord): void {
     const { currentTerm, votedFor } = hardState;
-    if (published < this.#incarnation) {
-      return `it would publish incarnation ${published + 1} after incarnation ${this.#incarnation}`;
-    }
-    if (currentTerm < this.#term) {
-      return `it is back in term ${currentTerm} and was in term ${this.#term}`;
-    }
-    if (currentTerm === this.#term && this.#votedFor !== null && votedFor !== this.#votedFor) {
-      return `it has forgotten its vote in term ${currentTerm}`;
+    assert.ok(published >= this.#incarnation, `it has forgotten incarnation ${this.#incarnation}`);
+    assert.ok(currentTerm >= this.#term, `it has forgotten term ${this.#term}`);
+    if (currentTerm === this.#term && this.#votedFor !== null) {
+      assert.equal(votedFor, this.#votedFor, `it has forgotten its vote in term ${currentTerm}`);
     }
     for (const [index, term] of this.#entries) {
       if (index <= snapshot.index) continue;
       const found = entries[index - snapshot.index - 1]?.term;
-      if (found !== term) {
-        return `entry ${index} of term ${term} was acknowledged, and is ${found ? 'another' : 'gone'}`;
-      }
+      assert.equal(found, term, `it has lost entry ${index} of term ${term}`);
     }
-    return null;
   }
 }

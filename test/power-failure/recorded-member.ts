@@ -1,16 +1,21 @@
 // The recording starts this file as `recorded-member.js server --name=...`. It runs the daemon, and
 // writes each promise into $MARKS_FILE right before the message with the promise is sent.
 import { openSync, writeSync } from 'node:fs';
+import { serialize } from 'node:v8';
 import { ClassicLevel } from 'classic-level';
 import { main } from '../../src/cli/main.js';
 import { Member } from '../../src/member/member.js';
 import type { AppendEntriesArgs } from '../../src/raft/messages.js';
 import type { Transport } from '../../src/raft/ports.js';
 import type { Disk } from '../../src/storage/disk.js';
-import { encodeMark, type EntryId, type Mark } from './promises.js';
+import type { EntryId, Mark } from './promises.js';
 
 const marks = openSync(process.env['MARKS_FILE'] ?? '', 'a');
-const mark = (made: Mark): void => void writeSync(marks, encodeMark(made));
+const mark = (made: Mark): void => void writeSync(marks, serialize(made));
+
+function markTerm(message: { term: number } | null, votedFor: bigint | null = null): void {
+  if (message) mark({ type: 'term', term: message.term, votedFor });
+}
 
 /** With small buffers LevelDB creates new logs and tables often, not every 16 MiB. */
 const openLevel = Reflect.get(ClassicLevel.prototype, '_open') as (
@@ -26,12 +31,9 @@ Member.start = async (given, ports) => {
   // The log moves to its other database at each compaction, not only after some MiB.
   const options = { ...given, tuning: { ...given.tuning, minFreedLogBytes: 1 } };
   mark({ type: 'start', options });
-  const disk = markFiles(ports.disk);
-  const member = await startMember(options, {
-    ...ports,
-    disk,
-    transport: markCandidacies(ports.transport),
-  });
+  markFiles(ports.disk);
+  markCandidacies(ports.transport);
+  const member = await startMember(options, ports);
   markPublication(member);
   markReplies(member);
   markAcknowledgements(member);
@@ -39,28 +41,25 @@ Member.start = async (given, ports) => {
 };
 
 /** Records changes of the files beside the databases. */
-function markFiles(disk: Disk): Disk {
+function markFiles(disk: Disk): void {
   const writeFile = disk.writeFile.bind(disk);
   disk.writeFile = async (file, content) => {
     mark({ type: 'replacing', file, content });
     await writeFile(file, content);
     mark({ type: 'replaced', file, content });
   };
-  return disk;
 }
 
 /** A candidate has voted for itself. */
-function markCandidacies(transport: Transport): Transport {
+function markCandidacies(transport: Transport): void {
   const requestVote = transport.requestVote.bind(transport);
   transport.requestVote = (peer, request) => {
-    if (!request.preVote) mark({ type: 'term', term: request.term, votedFor: request.candidateId });
+    if (!request.preVote) markTerm(request, request.candidateId);
     return requestVote(peer, request);
   };
-  return transport;
 }
 
-function markPublication(member: Member): void {
-  const { identity } = member;
+function markPublication({ identity }: Member): void {
   const record = identity.record.bind(identity);
   identity.record = async () => {
     await record();
@@ -74,25 +73,22 @@ function markReplies({ peerHandler }: Member): void {
   const installSnapshot = peerHandler.installSnapshot.bind(peerHandler);
   peerHandler.requestVote = async (request) => {
     const reply = await requestVote(request);
-    const isVote = reply?.voteGranted === true && !request.preVote;
-    if (reply) {
-      mark({ type: 'term', term: reply.term, votedFor: isVote ? request.candidateId : null });
-    }
+    markTerm(reply, reply?.voteGranted && !request.preVote ? request.candidateId : null);
     return reply;
   };
   peerHandler.appendEntries = async (request) => {
     const entries = entriesOf(request);
     if (entries.length > 1) mark({ type: 'received', entries });
     const reply = await appendEntries(request);
-    if (reply) mark({ type: 'term', term: reply.term, votedFor: null });
-    if (reply?.success === true) mark({ type: 'stored', entries });
+    markTerm(reply);
+    if (reply?.success) mark({ type: 'stored', entries });
     return reply;
   };
   peerHandler.installSnapshot = async (request) => {
     const reply = await installSnapshot(request);
-    if (reply) mark({ type: 'term', term: reply.term, votedFor: null });
+    markTerm(reply);
     const { index, term } = request.snapshot;
-    if (reply?.installed === true) mark({ type: 'stored', entries: [[index, term]] });
+    if (reply?.installed) mark({ type: 'stored', entries: [[index, term]] });
     return reply;
   };
 }

@@ -1,11 +1,10 @@
 import { spawnSync } from 'node:child_process';
-import { mkdtempSync, rmSync } from 'node:fs';
+import { mkdtempSync, readFileSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { dirname, join } from 'node:path';
-import { call, CallError, callOnce, Cluster, type MemberProcess } from '../cluster/harness.js';
+import { CallError, callOnce, Cluster, type MemberProcess } from '../cluster/harness.js';
 import { methods } from '../wire/etcd-messages.js';
-import { GrpcConnection } from '../wire/grpc-connection.js';
-import { readTraces, type Step, traceCommand } from './trace.js';
+import { readTrace, type Step, traceCommand } from './trace.js';
 
 /** Compiled beside the test or tool that runs. */
 const RECORDED_MEMBER = join(dirname(process.argv[1] ?? ''), 'recorded-member.js');
@@ -25,119 +24,92 @@ export interface Recording {
   readonly member: string;
   /** Contains the member's directories. Exists and is synced. */
   readonly root: string;
-  readonly dataDir: string;
-  /** The directory of the log; null if it is in the data directory. */
-  readonly walDir: string | null;
+  /** The names of the data directory and, if it is separate, of the directory of the log. */
+  readonly directories: readonly string[];
   readonly steps: readonly Step[];
 }
 
 /** A stopped cluster whose system calls were recorded. */
-export interface RecordedLife {
-  readonly cluster: Cluster;
-  readonly recordings: readonly Recording[];
-  /** By key, the time on the machine's clock at which its put was acknowledged. */
-  readonly acknowledgedMs: ReadonlyMap<string, number>;
-}
+export type RecordedLife = Awaited<ReturnType<typeof recordLife>>;
 
-/** Runs a cluster through everything that makes members write to their disks. */
-export async function recordLife(): Promise<RecordedLife> {
-  // The log is compacted often, so a member that was down needs a snapshot.
-  const extraArgs = ['--snapshot-count=40', '--snapshot-catchup-entries=5'];
-  const cluster = await Cluster.prepare({
-    program: 'raftkv',
-    members: 3,
-    electionTimeoutMs: 1000,
-    extraArgs,
-  });
-  const recorder = new Recorder(cluster.directory);
-  try {
-    for (const member of cluster.members) recorder.start(member);
-    await cluster.ready();
-    const leader = await cluster.leader();
-    const [away, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
-    await recorder.write(leader, 60);
-    await callOnce(other.clientPort, methods.defragment, {}, 60_000);
-    await away.kill();
-    await recorder.write(other, 100);
-    recorder.start(away); // it receives a snapshot
-    await cluster.memberReady(away);
-    await recorder.write(away, 20);
-    await leader.kill();
-    await recorder.write(other, 30);
-    recorder.start(leader);
-    await cluster.memberReady(leader);
-    for (const member of cluster.members) await member.terminate();
-    const recordings = cluster.members.map((member) => recorder.recordingOf(member));
-    return { cluster, recordings, acknowledgedMs: recorder.acknowledgedMs };
-  } catch (error) {
-    await cluster.destroy();
-    throw error;
-  } finally {
-    recorder.removeTraces();
-  }
-}
+/** One member has its log in a separate directory. */
+const directoriesOf = (name: string) => (name === 'm3' ? [name, `${name}-log`] : [name]);
 
-class Recorder {
-  readonly acknowledgedMs = new Map<string, number>();
-  readonly #traces = mkdtempSync(join(tmpdir(), 'raftkv-traces-'));
-  readonly #marks = join(this.#traces, 'marks');
-  readonly #outputs = new Map<MemberProcess, string[]>();
-  #writes = 0;
-
-  constructor(private readonly root: string) {}
-
-  start(member: MemberProcess): void {
-    const outputs = this.#outputs.get(member) ?? [];
-    const output = join(this.#traces, `${member.name}-${outputs.length}`);
-    this.#outputs.set(member, [...outputs, output]);
-    const environment = [
-      'env',
-      `MARKS_FILE=${this.#marks}`,
-      'UV_USE_IO_URING=0',
-      'UV_THREADPOOL_SIZE=16',
-    ];
-    const { executable } = member;
-    member.executable = RECORDED_MEMBER;
-    member.start(walArgsOf(member), [...environment, ...traceCommand(output), process.execPath]);
-    member.executable = executable;
-  }
-
-  /** Puts `count` keys of some KiB, one after the other. */
-  async write(to: MemberProcess, count: number): Promise<void> {
-    const connection = await GrpcConnection.open('127.0.0.1', to.clientPort);
-    for (let end = this.#writes + count; this.#writes < end; this.#writes++) {
-      const key = `key-${this.#writes}`;
-      try {
-        await call(connection, methods.put, { key, value: valueOf(key) }, 20_000);
-        this.acknowledgedMs.set(key, Date.now() + 1);
-      } catch (error) {
-        if (!(error instanceof CallError)) throw error; // without a leader nothing was promised
-      }
-    }
-    connection.close();
-  }
-
-  /** The member must have stopped. */
-  recordingOf(member: MemberProcess): Recording {
-    const { name, dataDir } = member;
-    const steps = readTraces(this.#outputs.get(member) ?? [], this.root, this.#marks);
-    return { member: name, root: this.root, dataDir, walDir: walDirOf(member), steps };
-  }
-
-  removeTraces(): void {
-    rmSync(this.#traces, { recursive: true, force: true });
-  }
+export function walArgsOf({ name, dataDir }: MemberProcess): string[] {
+  const [, walDir] = directoriesOf(name);
+  return walDir ? ['--wal-dir', join(dirname(dataDir), walDir)] : [];
 }
 
 /** Long enough that LevelDB often creates new files. */
 export const valueOf = (key: string): string => key.padEnd(3000, '.');
 
-/** One member has its log in a separate directory. */
-function walDirOf({ name, dataDir }: MemberProcess): string | null {
-  return name === 'm3' ? `${dataDir}-log` : null;
-}
+/** Runs a cluster through everything that makes members write to their disks. */
+export async function recordLife() {
+  // The log is compacted often, so a member that was down needs a snapshot.
+  const extraArgs = ['--snapshot-count=40', '--snapshot-catchup-entries=5'];
+  const cluster = await Cluster.prepare({ program: 'raftkv', members: 3, extraArgs });
+  const { members, directory: root } = cluster;
+  const folder = mkdtempSync(join(tmpdir(), 'raftkv-traces-'));
+  const marks = join(folder, 'marks');
+  const traces: { member: string; file: string }[] = [];
+  /** By key, the time on the machine's clock at which its put was acknowledged. */
+  const acknowledgedMs = new Map<string, number>();
+  let writes = 0;
 
-export function walArgsOf(member: MemberProcess): string[] {
-  const walDir = walDirOf(member);
-  return walDir === null ? [] : ['--wal-dir', walDir];
+  async function start(member: MemberProcess) {
+    const file = join(folder, String(traces.length));
+    traces.push({ member: member.name, file });
+    const environment = [
+      'env',
+      `MARKS_FILE=${marks}`,
+      'UV_USE_IO_URING=0',
+      'UV_THREADPOOL_SIZE=16',
+    ];
+    const { executable } = member;
+    member.executable = RECORDED_MEMBER;
+    member.start(walArgsOf(member), [...environment, ...traceCommand(file), process.execPath]);
+    member.executable = executable;
+    await cluster.memberReady(member);
+  }
+
+  async function write({ clientPort }: MemberProcess, count: number) {
+    for (const end = writes + count; writes < end; writes++) {
+      const key = `key-${writes}`;
+      try {
+        await callOnce(clientPort, methods.put, { key, value: valueOf(key) });
+        acknowledgedMs.set(key, Date.now() + 1);
+      } catch (error) {
+        if (!(error instanceof CallError)) throw error; // without a leader nothing was promised
+      }
+    }
+  }
+
+  function readRecording({ name }: MemberProcess): Recording {
+    const own = traces.filter(({ member }) => member === name);
+    const output = own.map(({ file }) => readFileSync(file, 'latin1')).join('\n');
+    const steps = readTrace(output, root, marks);
+    return { member: name, root, directories: directoriesOf(name), steps };
+  }
+
+  try {
+    await Promise.all(members.map(start));
+    const leader = await cluster.leader();
+    const [away, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
+    await write(leader, 60);
+    await callOnce(other.clientPort, methods.defragment, {});
+    await away.kill();
+    await write(other, 100);
+    await start(away); // it receives a snapshot
+    await write(away, 20);
+    await leader.kill();
+    await write(other, 30);
+    await start(leader);
+    for (const member of members) await member.terminate();
+    return { cluster, recordings: members.map(readRecording), acknowledgedMs };
+  } catch (error) {
+    await cluster.destroy();
+    throw error;
+  } finally {
+    rmSync(folder, { recursive: true });
+  }
 }

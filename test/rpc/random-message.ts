@@ -1,15 +1,14 @@
 import type { Field, MessageType } from '../../src/rpc/message.js';
 import type { SeededRandom } from '../../src/testing/simulation/random.js';
 
-const MAX_DEPTH = 3;
+const MAX_DEPTH = 6;
 
 export function randomBytes(random: SeededRandom, size: number): Buffer {
   return Buffer.from(Array.from({ length: size }, () => random.below(256)));
 }
 
-function randomValue(random: SeededRandom, field: Field, depth: number): unknown {
+function randomScalar(random: SeededRandom, field: Field): unknown {
   const { kind } = field;
-  if (field.message) return randomMessage(random, field.message, depth + 1);
   if (kind === 'string') return 'é€x'.repeat(random.below(4));
   if (kind === 'bytes') {
     const bytes = randomBytes(random, random.below(200));
@@ -24,26 +23,30 @@ function randomValue(random: SeededRandom, field: Field, depth: number): unknown
   return isSigned ? BigInt.asIntN(64, large) : BigInt.asUintN(64, large);
 }
 
-/** A message of this type with random values in most of its fields. */
-export function randomMessage(
+/**
+ * A message of this type with random values in most of its fields.
+ *
+ * @param scalar draws the value of a field that is not a message
+ */
+export function randomMessage<T>(
   random: SeededRandom,
-  type: MessageType<unknown>,
+  type: MessageType<T>,
+  scalar = randomScalar,
   depth = 0,
-): Record<string, unknown> {
+): T & Record<string, unknown> {
   const message: Record<string, unknown> = {};
   for (const field of type.fields()) {
-    if (random.below(3) === 0 || (field.message && depth >= MAX_DEPTH)) continue;
-    if (field.oneof) {
-      message[field.oneof] = { case: field.property, value: randomValue(random, field, depth) };
-    } else if (field.isRepeated) {
-      message[field.property] = Array.from({ length: random.below(4) }, () =>
-        randomValue(random, field, depth),
-      );
-    } else {
-      message[field.property] = randomValue(random, field, depth);
+    const { message: nested, oneof, property, isRepeated } = field;
+    if (random.below(3) === 0 || (nested && depth >= MAX_DEPTH)) continue;
+    const value = (): unknown =>
+      nested ? randomMessage(random, nested, scalar, depth + 1) : scalar(random, field);
+    if (!oneof) {
+      message[property] = isRepeated ? Array.from({ length: random.below(4) }, value) : value();
+    } else if (!message[oneof] || random.chance(0.3)) {
+      message[oneof] = { case: property, value: value() };
     }
   }
-  return message;
+  return message as T & Record<string, unknown>;
 }
 
 /** The message, encoded, with random changes. */

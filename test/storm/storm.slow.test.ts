@@ -12,7 +12,7 @@ const MAX_TURN_MS = 1_500;
 const options = { timeout: TEST_TIMEOUT_MS, skip: process.platform !== 'linux' && 'needs Linux' };
 
 async function assertSurvives(t: TestContext, troubles: readonly string[]): Promise<void> {
-  const { violations, notes } = await runStorm(planOf(SEED, troubles), { maxTurnMs: MAX_TURN_MS });
+  const { violations, notes } = await runStorm(planOf(SEED, troubles), MAX_TURN_MS);
   t.diagnostic(notes.join(', '));
   assert.deepEqual(
     violations,
@@ -21,14 +21,13 @@ async function assertSurvives(t: TestContext, troubles: readonly string[]): Prom
   );
 }
 
-test('a cluster serves while strangers trouble both ports', options, (t) =>
+test('a cluster serves while unauthenticated clients trouble both ports', options, (t) =>
   assertSurvives(t, [
     'header-hoard',
     'unknown-methods',
     'unfinished-bodies',
     'peer-gzip',
-    'malformed-peer',
-    'long-labels',
+    'peer-half-messages',
   ]),
 );
 

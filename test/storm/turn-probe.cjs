@@ -3,7 +3,6 @@
 // time. The first does not include the time in which the member waits for a busy machine.
 'use strict';
 const { appendFileSync, readFileSync } = require('node:fs');
-const { performance } = require('node:perf_hooks');
 const process = require('node:process');
 const { setInterval } = require('node:timers');
 const { isMainThread } = require('node:worker_threads');
@@ -15,13 +14,12 @@ const MIN_RECORDED_REAL_MS = 1_000;
 const TICK_MS = 10;
 
 /** See utime and stime in proc_pid_stat(5). */
-function cpuMs() {
+function read() {
   const stat = readFileSync('/proc/thread-self/stat', 'latin1');
   const fields = stat.slice(stat.lastIndexOf(')') + 2).split(' ');
-  return (Number(fields[11]) + Number(fields[12])) * TICK_MS;
+  const cpuMs = (Number(fields[11]) + Number(fields[12])) * TICK_MS;
+  return { cpuMs, realMs: Math.round(process.uptime() * 1000) };
 }
-
-const read = () => ({ cpuMs: cpuMs(), realMs: Math.round(performance.now()) });
 
 let before = read();
 function measure() {

@@ -27,7 +27,7 @@ export function knowing(...ids: readonly bigint[]): Knowledge {
 
 /** A secret from a file whose lines are `lines`, also after they have changed. */
 export function secretOf(lines: readonly string[], isOptional = false): Promise<PeerSecret> {
-  const read = () => Promise.resolve([...lines] as unknown as Secrets);
+  const read = async () => [...lines] as unknown as Secrets;
   return PeerSecret.open({ files: [], read }, isOptional, silentLogger);
 }
 

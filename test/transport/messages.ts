@@ -1,53 +1,41 @@
 import fc from 'fast-check';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import type { LogEntry } from '../../src/raft/messages.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 import type { RpcName, Rpcs } from '../../src/transport/messages.js';
 
-/** Records as a decoder makes them. */
-function record<T extends object>(model: { [K in keyof T]: fc.Arbitrary<T[K]> }): fc.Arbitrary<T> {
-  return fc.record(model, { noNullPrototype: true }) as fc.Arbitrary<T>;
-}
-
 /** Terms, indexes, counters: up to 2^53 - 1. */
 const uint53 = fc.maxSafeNat();
-const id = fc.bigInt({ min: 1n, max: 2n ** 64n - 1n });
-const content = fc.uint8Array({ maxLength: 300 }).map((bytes) => Buffer.from(bytes));
-
-const LEASE_REQUEST = {
-  case: 'leaseTimes',
-  value: { leases: [{ id: 7n, isRenewal: true }] },
-} as const;
-const HASH_REQUEST = { case: 'hash', value: { revision: 5 } } as const;
 
 /**
  * A leader's message: entries that continue prevLogIndex, in terms that never fall nor pass the
  * leader's.
  */
-export const appendEntriesArgs: fc.Arbitrary<Rpcs['appendEntries']['args']> = record({
-  leaderId: id,
-  prevLogIndex: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 10 }),
-  leaderCommit: uint53,
-  round: uint53,
-  replicatedIndex: uint53,
-  leaderSavedIndex: uint53,
-  prevLogChecksum: fc.integer(),
-  logSummary: fc.constant({ lastIndex: 9, termHistory: [{ index: 2, term: 1, checksum: -5 }] }),
-  payloads: fc.array(content, { maxLength: 5 }),
-  terms: fc.array(fc.integer({ min: 1, max: 1_000_000 }), { minLength: 7, maxLength: 7 }),
-}).map(({ payloads, terms, ...rest }) => {
-  terms.sort((a, b) => a - b);
-  const entries: LogEntry[] = payloads.map((payload, position) =>
-    // Every third changes who belongs.
-    makeEntry(
-      rest.prevLogIndex + 1 + position,
-      terms[position + 1] as number,
-      payload,
-      position % 3 === 2 ? { voters: [1n, 2n ** 64n - 1n], learners: [7n] } : null,
+export const appendEntriesArgs = fc
+  .record({
+    leaderId: fc.bigInt(1n, 2n ** 64n - 1n),
+    prevLogIndex: fc.integer({ min: 0, max: Number.MAX_SAFE_INTEGER - 10 }),
+    prevLogTerm: fc.integer({ min: 1, max: 1_000_000 }),
+    leaderCommit: uint53,
+    round: uint53,
+    replicatedIndex: uint53,
+    leaderSavedIndex: uint53,
+    prevLogChecksum: fc.integer(),
+    payloads: fc.array(fc.uint8Array({ maxLength: 300 }), { maxLength: 5 }),
+  })
+  .map(({ payloads, ...rest }) => ({
+    ...rest,
+    term: rest.prevLogTerm + payloads.length,
+    logSummary: { lastIndex: 9, termHistory: [{ index: 2, term: 1, checksum: -5 }] },
+    entries: payloads.map((payload, position) =>
+      makeEntry(
+        rest.prevLogIndex + 1 + position,
+        rest.prevLogTerm + position,
+        Buffer.from(payload),
+        // The third entry changes the membership.
+        position === 2 ? { voters: [1n, 2n ** 64n - 1n], learners: [7n] } : null,
+      ),
     ),
-  );
-  return { ...rest, prevLogTerm: terms[0] as number, term: terms[6] as number, entries };
-});
+  }));
 
 /** One message of each kind, as a peer with id `from` would send it. */
 export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
@@ -97,8 +85,12 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
       usesReserve: false,
     },
     readIndex: { term: 7, originId: from },
-    forwardRequest: { term: 7, originId: from, request: LEASE_REQUEST },
-    callPeer: { originId: from, request: HASH_REQUEST },
+    forwardRequest: {
+      term: 7,
+      originId: from,
+      request: { case: 'leaseTimes', value: { leases: [{ id: 7n, isRenewal: true }] } },
+    },
+    callPeer: { originId: from, request: { case: 'hash', value: { revision: 5 } } },
   };
 }
 

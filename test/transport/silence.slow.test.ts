@@ -4,7 +4,7 @@ import { type AddressInfo, createServer } from 'node:net';
 import { test } from 'node:test';
 import { dial } from '../../src/transport/dial.js';
 import { until } from '../until.js';
-import { LossyProxy } from './lossy-proxy.js';
+import { lossyProxy } from './lossy-proxy.js';
 import { knowing, TestMember } from './member.js';
 import { PEER, sampleArgs } from './messages.js';
 
@@ -16,10 +16,9 @@ test(
   options,
   async (t) => {
     const peer = new TestMember(t, PEER);
-    const link = new LossyProxy(await peer.listen(knowing(ME)));
-    t.after(() => link.close());
+    const link = await lossyProxy(t, await peer.listen(knowing(ME)));
     const me = new TestMember(t, ME);
-    me.transport.setPeers([{ id: PEER, peerURLs: [await link.listen()] }]);
+    me.transport.setPeers([{ id: PEER, peerURLs: [link.url] }]);
     const ask = () => me.transport.readIndex(PEER, sampleArgs(ME).readIndex);
     assert.ok(await ask());
     link.isCut = true;

@@ -1,6 +1,5 @@
 import protobuf from 'protobufjs';
 import type * as api from '../../src/rpc/generated/etcdserverpb.js';
-import type * as mvcc from '../../src/rpc/generated/mvccpb.js';
 import type * as election from '../../src/rpc/generated/v3electionpb.js';
 import type * as lock from '../../src/rpc/generated/v3lockpb.js';
 import type { MessageType } from './protobuf.js';
@@ -18,54 +17,36 @@ export interface Method {
 }
 
 /** The methods of a service. Their names begin with a small letter. */
-function service<Names extends string>(
-  name: string,
-): { readonly [Name in Uncapitalize<Names>]: Method } {
-  const methods = root.lookupService(name).methodsArray.map((method): [string, Method] => [
-    `${method.name.charAt(0).toLowerCase()}${method.name.slice(1)}`,
+function service<Service>(name: string) {
+  const methods = root.lookupService(name).methodsArray.map((method) => [
+    method.name.replace(/^./, (first) => first.toLowerCase()),
     {
       path: `/${name}/${method.name}`,
-      request: method.resolvedRequestType as MessageType,
-      response: method.resolvedResponseType as MessageType,
+      request: method.resolvedRequestType,
+      response: method.resolvedResponseType,
     },
   ]);
-  return Object.fromEntries(methods) as { readonly [Name in Uncapitalize<Names>]: Method };
+  return Object.fromEntries(methods) as Record<Uncapitalize<keyof Service & string>, Method>;
 }
 
-const kv = service<keyof typeof api.KVService>('etcdserverpb.KV');
-const maintenance = service<keyof typeof api.MaintenanceService>('etcdserverpb.Maintenance');
+const maintenance = service<typeof api.MaintenanceService>('etcdserverpb.Maintenance');
 
 export const methods = {
-  ...kv,
-  ...service<keyof typeof api.LeaseService>('etcdserverpb.Lease'),
-  ...service<keyof typeof api.ClusterService>('etcdserverpb.Cluster'),
+  ...service<typeof api.KVService>('etcdserverpb.KV'),
+  ...service<typeof api.WatchService>('etcdserverpb.Watch'),
+  ...service<typeof api.LeaseService>('etcdserverpb.Lease'),
+  ...service<typeof api.ClusterService>('etcdserverpb.Cluster'),
   ...maintenance,
   hashKv: maintenance.hashKV,
 };
 
 /** Locks and elections. Some of these calls wait for other calls. */
 export const recipes = {
-  ...service<keyof typeof lock.LockService>('v3lockpb.Lock'),
-  ...service<keyof typeof election.ElectionService>('v3electionpb.Election'),
+  ...service<typeof lock.LockService>('v3lockpb.Lock'),
+  ...service<typeof election.ElectionService>('v3electionpb.Election'),
 };
 
-const users = service<keyof typeof api.AuthService>('etcdserverpb.Auth');
+const users = service<typeof api.AuthService>('etcdserverpb.Auth');
 
 /** The methods that administer users and roles. */
-export const auth = {
-  ...users,
-  enable: users.authEnable,
-  disable: users.authDisable,
-  status: users.authStatus,
-};
-
-const typesIn = (name: string): [string, MessageType][] =>
-  (root.lookup(name) as protobuf.Namespace).nestedArray.flatMap((one) =>
-    one instanceof protobuf.Type ? [[one.name, one]] : [],
-  );
-
-/** All messages, by name. */
-export const messages = Object.fromEntries([
-  ...typesIn('etcdserverpb'),
-  ...typesIn('mvccpb'),
-]) as Readonly<Record<keyof typeof api | keyof typeof mvcc, MessageType>>;
+export const auth = { ...users, enable: users.authEnable };

@@ -1,3 +1,4 @@
+import { promisify } from 'node:util';
 import { type handleUnaryCall, Server, ServerCredentials } from '@grpc/grpc-js';
 import protobuf from 'protobufjs';
 
@@ -19,108 +20,59 @@ message ResourceSpans { Resource resource = 1; repeated ScopeSpans scope_spans =
 message Request { repeated ResourceSpans resource_spans = 1; }
 `;
 
-interface Attribute {
-  readonly key: string;
-  readonly value: Readonly<Record<string, unknown>>;
-}
+const EXPORT = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
+const Request = protobuf.parse(OTLP).root.lookupType('Request');
 
+type Attributes = { key: string; value: object }[];
+
+/** The fields that tests read. */
 interface ExportRequest {
-  readonly resourceSpans?: readonly {
-    readonly resource: { readonly attributes: readonly Attribute[] };
-    readonly scopeSpans: readonly {
-      readonly spans: readonly {
-        readonly traceId: string;
-        readonly spanId: string;
-        readonly parentSpanId?: string;
-        readonly name: string;
-        readonly kind: number;
-        readonly attributes?: readonly Attribute[];
-        readonly events?: readonly { readonly name: string }[];
-        readonly status?: { readonly message?: string; readonly code?: number };
-      }[];
+  resourceSpans: {
+    resource: { attributes: Attributes };
+    scopeSpans: {
+      spans: { name: string; traceId: Buffer; parentSpanId: Buffer; attributes: Attributes }[];
     }[];
   }[];
 }
 
-export interface ReceivedSpan {
-  readonly name: string;
-  readonly kind: number;
-  /** In hexadecimal, as the other ids. */
-  readonly traceId: string;
-  readonly spanId: string;
-  /** Empty for the first span of a trace. */
-  readonly parentId: string;
-  readonly attributes: Readonly<Record<string, unknown>>;
-  readonly events: readonly string[];
-  readonly status: { readonly message?: string; readonly code?: number };
-  readonly resource: Readonly<Record<string, unknown>>;
+const asObject = (attributes: Attributes): Record<string, unknown> =>
+  Object.fromEntries(attributes.map(({ key, value }) => [key, Object.values(value)[0]]));
+
+function spansIn({ resourceSpans }: ExportRequest) {
+  return resourceSpans.flatMap(({ resource, scopeSpans }) =>
+    scopeSpans
+      .flatMap(({ spans }) => spans)
+      .map(({ name, traceId, parentSpanId, attributes }) => ({
+        name,
+        traceId: traceId.toString('hex'),
+        parentId: parentSpanId.toString('hex'),
+        attributes: asObject(attributes),
+        resource: asObject(resource.attributes),
+      })),
+  );
 }
 
 /** A collector that keeps all spans it receives over gRPC. */
 export class OtlpReceiver {
-  readonly spans: ReceivedSpan[] = [];
+  readonly spans: ReturnType<typeof spansIn> = [];
   port = 0;
   readonly #server = new Server();
 
-  static async start(port = 0): Promise<OtlpReceiver> {
+  static async start(): Promise<OtlpReceiver> {
     const receiver = new OtlpReceiver();
-    const request = protobuf.parse(OTLP).root.lookupType('Request');
-    const onExport: handleUnaryCall<ExportRequest, Buffer> = (call, reply) => {
-      receiver.#add(call.request);
-      reply(null, Buffer.alloc(0));
+    const server = receiver.#server;
+    const onExport: handleUnaryCall<ExportRequest, null> = ({ request }, reply) => {
+      receiver.spans.push(...spansIn(request));
+      reply(null, null);
     };
-    receiver.#server.addService(
-      {
-        Export: {
-          path: '/opentelemetry.proto.collector.trace.v1.TraceService/Export',
-          requestStream: false,
-          responseStream: false,
-          requestDeserialize: (bytes: Buffer) =>
-            request.toObject(request.decode(bytes), { bytes: String, longs: Number }),
-          requestSerialize: () => Buffer.alloc(0),
-          responseSerialize: (bytes: Buffer) => bytes,
-          responseDeserialize: (bytes: Buffer) => bytes,
-        },
-      },
-      { Export: onExport },
-    );
-    receiver.port = await new Promise<number>((resolve, reject) => {
-      receiver.#server.bindAsync(
-        `127.0.0.1:${port}`,
-        ServerCredentials.createInsecure(),
-        (error, bound) => (error ? reject(error) : resolve(bound)),
-      );
-    });
+    const decode = (bytes: Buffer) => Request.decode(bytes) as unknown as ExportRequest;
+    server.register(EXPORT, onExport, () => Buffer.alloc(0), decode, 'unary');
+    const bind = promisify(server.bindAsync.bind(server));
+    receiver.port = await bind('127.0.0.1:0', ServerCredentials.createInsecure());
     return receiver;
   }
 
   stop(): void {
     this.#server.forceShutdown();
   }
-
-  #add({ resourceSpans = [] }: ExportRequest): void {
-    for (const { resource, scopeSpans } of resourceSpans) {
-      for (const span of scopeSpans.flatMap(({ spans }) => spans)) {
-        this.spans.push({
-          name: span.name,
-          kind: span.kind,
-          traceId: hex(span.traceId),
-          spanId: hex(span.spanId),
-          parentId: hex(span.parentSpanId ?? ''),
-          attributes: asObject(span.attributes),
-          events: (span.events ?? []).map(({ name }) => name),
-          status: span.status ?? {},
-          resource: asObject(resource.attributes),
-        });
-      }
-    }
-  }
-}
-
-function hex(base64: string): string {
-  return Buffer.from(base64, 'base64').toString('hex');
-}
-
-function asObject(attributes: readonly Attribute[] = []): Record<string, unknown> {
-  return Object.fromEntries(attributes.map(({ key, value }) => [key, Object.values(value)[0]]));
 }

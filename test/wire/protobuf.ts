@@ -15,10 +15,7 @@ export interface Decoded {
   [name: string]: DecodedValue;
 }
 
-export const MessageType = protobuf.Type;
 export type MessageType = protobuf.Type;
-
-const isLong = ({ type }: protobuf.Field): boolean => type.endsWith('64');
 
 function sentValue(field: protobuf.Field, value: FieldValue): unknown {
   if (Array.isArray(value)) return value.map((one: FieldValue) => sentValue(field, one));
@@ -27,9 +24,8 @@ function sentValue(field: protobuf.Field, value: FieldValue): unknown {
   }
   if (field.type === 'bytes') return Buffer.from(value as string | Uint8Array);
   if (typeof value !== 'bigint') return value;
-  return isLong(field)
-    ? { low: Number(value & 0xffff_ffffn), high: Number((value >> 32n) & 0xffff_ffffn) }
-    : Number(value);
+  // protobufjs takes 64-bit integers as decimal strings.
+  return field.long ? String(value) : Number(value);
 }
 
 function sentFields(type: MessageType, fields: Fields): Record<string, unknown> {
@@ -47,27 +43,20 @@ export function encode(type: MessageType, fields: Fields): Buffer {
   return Buffer.from(type.encode(sentFields(type, fields)).finish());
 }
 
-function receivedValue(field: protobuf.Field, value: unknown): DecodedValue {
-  if (Array.isArray(value)) return value.map((one) => receivedValue(field, one));
-  if (field.resolvedType instanceof protobuf.Type) {
-    return receivedFields(field.resolvedType, value as object);
-  }
-  if (!isLong(field)) return typeof value === 'number' ? BigInt(value) : (value as DecodedValue);
-  const { low, high } = value as { readonly low: number; readonly high: number };
-  const bits = (BigInt(high) << 32n) | BigInt(low >>> 0);
-  return field.type === 'int64' ? bits : BigInt.asUintN(64, bits);
+function receivedValue(value: unknown): DecodedValue {
+  if (Array.isArray(value)) return value.map(receivedValue);
+  if (value instanceof protobuf.Message) return receivedFields(value);
+  const isInteger = typeof value === 'number' || value instanceof protobuf.util.Long;
+  return isInteger ? BigInt(String(value)) : (value as DecodedValue);
 }
 
-function receivedFields(type: MessageType, message: object): Decoded {
+function receivedFields(message: object): Decoded {
   return Object.fromEntries(
-    Object.entries(message).map(([name, value]) => [
-      name,
-      receivedValue(type.fields[name] as protobuf.Field, value),
-    ]),
+    Object.entries(message).map(([name, value]) => [name, receivedValue(value)]),
   );
 }
 
 /** Decodes the fields that are in `bytes`. Throws when it is no such message. */
 export function decode(type: MessageType, bytes: Buffer): Decoded {
-  return receivedFields(type, type.decode(bytes));
+  return receivedFields(type.decode(bytes));
 }
