@@ -76,7 +76,7 @@ export async function recordLife() {
     for (const end = writes + count; writes < end; writes++) {
       const key = `key-${writes}`;
       try {
-        await callOnce(clientPort, methods.put, { key, value: valueOf(key) });
+        await callOnce(clientPort, methods.put, { key, value: valueOf(key) }, 20_000);
         acknowledgedMs.set(key, Date.now() + 1);
       } catch (error) {
         if (!(error instanceof CallError)) throw error; // without a leader nothing was promised

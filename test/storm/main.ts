@@ -28,7 +28,6 @@ ${TROUBLES.map(({ name, description }) => `${name}: ${description}`).join('\n')}
 
 const first = given ?? randomInt(2 ** 32);
 const count = seeds ?? (given === undefined ? 10 : 1);
-const failed: number[] = [];
 for (let seed = first; seed < first + count; seed++) {
   const plan = planOf(seed, only?.split(','));
   const waves = plan.waves.map((wave) => wave.map(({ name }) => name).join(' + '));
@@ -36,9 +35,8 @@ for (let seed = first; seed < first + count; seed++) {
   const { violations, notes } = await runStorm(plan, maxTurnMs);
   for (const note of notes) console.log(`  ${note}`);
   for (const violation of violations) console.log(`  VIOLATED ${violation}`);
-  if (violations.length > 0) failed.push(seed);
+  if (violations.length > 0) process.exitCode = 1;
 }
-console.log(`${count - failed.length} of ${count} seeds passed`);
-for (const seed of failed) console.log(`repeat a failure with the same options and --seed ${seed}`);
+console.log(process.exitCode ? 'FAILED: repeat a seed with --seed' : 'all seeds passed');
 // The timers of requests that got no response would keep the process running.
-process.exit(failed.length > 0 ? 1 : 0);
+process.exit();
