@@ -148,8 +148,9 @@ export function dataFrames(
 function randomFields(random: SeededRandom, isZipped: boolean): Buffer[] {
   const fields: Buffer[] = [];
   if (isZipped) fields.push(field('grpc-encoding', random.pick(['gzip', 'deflate'])));
-  if (random.chance(0.25))
+  if (random.chance(0.25)) {
     fields.push(field('grpc-timeout', random.pick(['1n', '20m', '9S', '1H', 'x'])));
+  }
   if (random.chance(0.3)) fields.push(literalField(INDEXED, 'k', `v${random.below(5)}`));
   if (random.chance(0.3)) fields.push(Buffer.of(0xbe));
   // A field whose name and value may have invalid characters, or invalid Huffman codes.

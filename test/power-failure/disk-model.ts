@@ -123,9 +123,11 @@ export class DiskModel {
         : `content of ${kindOf(basename(path))}`;
     const place = `${by}: ${what}`;
     if (place === this.ignored) return place;
-    if (node instanceof File) node.durable = node.pending.splice(0, covered).at(-1)!.content;
-    else
+    if (node instanceof File) {
+      node.durable = node.pending.splice(0, covered).at(-1)!.content;
+    } else {
       for (const { names } of node.pending.splice(0, covered)) Object.assign(node.durable, names);
+    }
     return place;
   }
 
@@ -159,8 +161,9 @@ export function writeImage(target: string, image: Image): void {
 
 /** @param names changed last in a synced directory */
 function describeNames(names: string[]): string {
-  if (names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name)))
+  if (names.some((name) => /^(\d{6}|CURRENT|LOG|MANIFEST)/.test(name))) {
     return 'names in a database';
+  }
   if (names[0]!.endsWith('.meta.part')) return 'name of *.meta';
   return `name of ${names.map(kindOf).reverse().join(', was ')}`;
 }

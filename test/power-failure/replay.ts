@@ -115,8 +115,8 @@ export function syncPlacesIn(recordings: readonly Recording[]): Set<SyncPlace> {
 }
 
 /**
- * After a missing sync the power is cut right before each of this many later syncs, which might make
- * up for it.
+ * After a missing sync, the power is cut right before each of this many later syncs, which might
+ * make up for it.
  */
 const LATER_SYNCS = 24;
 

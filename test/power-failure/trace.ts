@@ -97,8 +97,9 @@ export function readTrace(output: string, root: string, marksFile: string): Step
     // An absolute path, or one relative to the open directory.
     const isNamed = /^(open|rename|unlink|mkdir|rmdir)/.test(name);
     const path = isNamed ? resolve('/', opened, String(texts[0])) : opened;
-    if (path === marksFile && name === 'write')
+    if (path === marksFile && name === 'write') {
       return { type: 'mark', mark: deserialize(texts[0]!) as Mark };
+    }
     if (!`${path}/`.startsWith(`${root}/`) || isDeleted) return null;
     const hasFlag = (flag: string) => openedWith.get(number)?.includes(flag);
     switch (name.replace(/at2?$/, '')) {

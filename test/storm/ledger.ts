@@ -44,8 +44,9 @@ export class Ledger {
   /** @param existing the keys in `LEDGER_FOLDER`, read after all writers have ended */
   check(verdict: Verdict, existing: ReadonlySet<string>): void {
     for (const key of this.#acknowledged) {
-      if (!existing.has(key))
+      if (!existing.has(key)) {
         verdict.report('an acknowledged write is applied', `${key} is missing`);
+      }
     }
     for (const [key, message] of this.#refused) {
       if (!existing.has(key)) continue;
