@@ -1,16 +1,16 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { encodeEvent, encodeWatchId, encodeWatchNotice } from '../../src/kv/wire/watch.js';
-import { messages } from '../wire/etcd-messages.js';
+import { root } from '../wire/etcd-messages.js';
 
 test('protobufjs decodes events and notices correctly', () => {
-  const response = messages.WatchResponse;
-  const kv = messages.KeyValue;
+  const response = root.lookupType('etcdserverpb.WatchResponse');
+  const kv = root.lookupType('mvccpb.KeyValue');
   const encodeKv = (value: string) =>
     Buffer.from(
       kv.encode(kv.fromObject({ key: Buffer.from('k'), value: Buffer.from(value) })).finish(),
     );
-  const event = messages.Event;
+  const event = root.lookupType('mvccpb.Event');
   const decoded = event.toObject(event.decode(encodeEvent(true, encodeKv('1'), encodeKv('0'))));
   const {
     type,

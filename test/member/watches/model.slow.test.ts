@@ -1,4 +1,4 @@
-import { messages } from '../../wire/etcd-messages.js';
+import { root } from '../../wire/etcd-messages.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -19,7 +19,7 @@ import { Driver } from '../../kv/support.js';
  * values, and an error when the history is compacted.
  */
 
-const eventType = messages.Event;
+const eventType = root.lookupType('mvccpb.Event');
 
 interface Fact {
   readonly revision: number;
