@@ -222,7 +222,6 @@ export class FakeMember implements MemberApi {
     return {};
   }
 
-
   voterCount = 0;
   health: ClusterHealth | undefined;
   readonly reporter: MemberApi['reporter'] = {

@@ -88,7 +88,9 @@ export const FAULTS = {
     if (!leader || voters.length === 0) return;
     const isVoter = ({ process }: Replica): boolean => voters.includes(process?.id ?? 0n);
     strike.cut((from, to) => isVoter(from) && !isVoter(to));
-    void request(world, leader, (member) => member.membership.transferLeadership(random.pick(voters)));
+    void request(world, leader, (member) =>
+      member.membership.transferLeadership(random.pick(voters)),
+    );
   },
   'hidden addresses'(strike) {
     const { hiddenUrls } = strike.target;

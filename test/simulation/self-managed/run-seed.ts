@@ -65,7 +65,8 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
  */
 export async function recovers(world: World): Promise<boolean> {
   const { scheduler, clusters, profile } = world;
-  const deadlineMs = scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
+  const deadlineMs =
+    scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
   const quietMs = QUIET_TIMEOUTS * profile.raft.electionTimeoutMs;
   const served = new Set<Replica>();
   let [changes, changedMs] = [0, scheduler.nowMs];
