@@ -1,45 +1,28 @@
 import { once } from 'node:events';
-import { type AddressInfo, connect, createServer, type Socket } from 'node:net';
+import { connect, createServer } from 'node:net';
+import type { TestContext } from 'node:test';
+import { freePort } from '../cluster/ports.js';
 
 /**
  * A TCP link in front of a peer that can swallow everything without closing anything, as a cut
- * cable does.
+ * cable does. Connections that begin while it is cut stay lost.
  */
-export class LossyProxy {
-  isCut = false;
-  readonly #server = createServer((socket) => this.#onConnection(socket));
-  readonly #sockets = new Set<Socket>();
-
-  constructor(private readonly target: string) {}
-
-  /** @returns the URL to call instead of the target's */
-  async listen(): Promise<string> {
-    this.#server.listen(0, '127.0.0.1');
-    await once(this.#server, 'listening');
-    return `http://127.0.0.1:${(this.#server.address() as AddressInfo).port}`;
-  }
-
-  close(): void {
-    this.#server.close();
-    for (const socket of this.#sockets) socket.destroy();
-  }
-
-  /** What began while the link was cut stays lost for ever; what was open hangs while it is. */
-  #onConnection(near: Socket): void {
-    this.#keep(near);
-    if (this.isCut) return;
-    const { hostname, port } = new URL(this.target);
-    const far = this.#keep(connect(Number(port), hostname));
-    near.on('data', (bytes) => this.isCut || far.write(bytes));
-    far.on('data', (bytes) => this.isCut || near.write(bytes));
-    near.on('close', () => far.destroy());
+export async function lossyProxy(t: TestContext, target: string) {
+  const port = await freePort();
+  const link = { url: `http://127.0.0.1:${port}`, isCut: false };
+  const server = createServer((near) => {
+    const far = connect(Number(new URL(target).port), '127.0.0.1');
+    for (const socket of [near, far]) {
+      socket.on('error', () => socket.destroy());
+      t.after(() => socket.destroy());
+    }
     far.on('close', () => near.destroy());
-  }
-
-  #keep(socket: Socket): Socket {
-    this.#sockets.add(socket);
-    socket.on('error', () => socket.destroy());
-    socket.on('close', () => this.#sockets.delete(socket));
-    return socket;
-  }
+    if (link.isCut) return;
+    near.on('data', (bytes) => link.isCut || far.write(bytes));
+    far.on('data', (bytes) => link.isCut || near.write(bytes));
+    near.on('close', () => far.destroy());
+  });
+  t.after(() => server.close());
+  await once(server.listen(port, '127.0.0.1'), 'listening');
+  return link;
 }
