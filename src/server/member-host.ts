@@ -1,7 +1,7 @@
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { hasSameUrls, urlsOf } from '../config/urls.js';
+import { urlsOf } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
 import { CACHE_BYTES, MAX_UNFLUSHED_BYTES, MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -22,6 +22,7 @@ import { GrpcTransport } from '../transport/transport.js';
 import { API, openPeerTls, TRANSPORT } from './keys.js';
 import { serveClients } from './serve-clients.js';
 import type { Startup } from './startup.js';
+import { logIgnoredOptions } from './ignored-options.js';
 
 const MIN_LARGEST_REQUESTS = 16;
 
@@ -98,7 +99,7 @@ export async function prepareMember(
     },
     setPeers: (peers) => transport.setPeers(peers),
     async serve(member, answers, signals) {
-      if (hasData && config.selfManagement === null) logIgnoredUrls(config, member, logger);
+      if (hasData && config.selfManagement === null) logIgnoredOptions(config, member, logger);
       const budget = clientBudget(config, member, logger.child(API));
       const peerServer = await startPeerServer(transport, {
         listenUrls: peerListenUrls(config, member),
@@ -134,17 +135,6 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
   const members = member.members();
   if (listenPeerUrls.length > 0 || members.length <= 1) return urlsOf(listenPeerUrls);
   return members.find(({ id }) => id === member.memberId)?.peerURLs ?? [];
-}
-
-/** A static member keeps the peer URLs in the member list, whatever its options say. */
-function logIgnoredUrls(config: ServerConfig, member: Member, logger: Logger): void {
-  const given = urlsOf(config.initialAdvertisePeerUrls);
-  const stored = member.members().find(({ id }) => id === member.memberId)?.peerURLs;
-  if (stored === undefined || hasSameUrls(given, stored)) return;
-  logger.info(
-    { given, stored },
-    'ignoring --initial-advertise-peer-urls; change the peer URLs with `raftkv member update`',
-  );
 }
 
 /**

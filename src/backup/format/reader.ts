@@ -20,7 +20,9 @@ import {
 import { FRESH_STATE, memoryOfKey, type StateRecord } from '../../kv/load.js';
 import { FIRST_REVISION, NEVER_COMPACTED, OLDER_CHANGE_BYTES } from '../../kv/mvcc.js';
 import type { KvWrite, Revision } from '../../kv/ports.js';
-import { SeededSet, StringMap } from '../../lib/seeded-map.js';
+import { decodeChunk } from '../../kv/revision-chunks.js';
+import { decodeKeyValue } from '../../kv/wire/key-value.js';
+import { SeededSet, StringMap, StringSet } from '../../lib/seeded-map.js';
 import { lowestVersion, VERSION } from '../../lib/version.js';
 import { Role as EtcdRole, User as EtcdUser } from '../../rpc/generated/authpb.js';
 import { BackupLease, BackupOrigin } from '../../rpc/generated/raftkv.store.js';
@@ -192,9 +194,18 @@ export class EtcdBackup {
   }
 
   status() {
-    runToEnd(this.#records(true));
-    const { keys } = this.census(Infinity);
-    return { hash: this.file.hash(), revision: this.revision, totalKey: keys };
+    const keys = new StringSet();
+    for (const writes of this.#records(true)) {
+      for (const { table, value } of writes) {
+        if (table !== 'revision' || value === null) continue;
+        for (const { kv } of decodeChunk(value)) {
+          const { key, version } = decodeKeyValue(kv);
+          if (version === 0) keys.delete(key);
+          else keys.add(key);
+        }
+      }
+    }
+    return { hash: this.file.hash(), revision: this.revision, totalKey: keys.size };
   }
 
   /**

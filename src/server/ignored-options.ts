@@ -1,0 +1,52 @@
+import { ConfigError } from '../config/errors.js';
+import {
+  deriveMemberId,
+  initialClusterText,
+  type InitialMember,
+} from '../config/initial-cluster.js';
+import type { ServerConfig } from '../config/server-config.js';
+import { hasSameUrls, urlsOf } from '../config/urls.js';
+import type { Logger } from '../lib/logger.js';
+import type { Member } from '../member/member.js';
+
+/**
+ * Logs bootstrap options that differ from the stored data. They are ignored, except for the name.
+ */
+export function logIgnoredOptions(config: ServerConfig, member: Member, logger: Logger): void {
+  const { dataDir, name, initialCluster, initialClusterToken, discoverySrv } = config;
+  const members = member.members();
+  const own = members.find(({ id }) => id === member.memberId);
+  // A member that has just joined has no member list yet.
+  if (own === undefined) return;
+  if (own.name !== '' && own.name !== name) {
+    logger.info({ dataDir, formerName: own.name, name }, 'changing the name of the member');
+  }
+  const ignored: object[] = [];
+  const compare = (option: string, given: readonly string[], stored: readonly string[]): void => {
+    if (!hasSameUrls(given, stored)) {
+      ignored.push({ option, given: given.join(), stored: stored.join() });
+    }
+  };
+  if (initialCluster instanceof ConfigError) {
+    ignored.push({
+      option: '--initial-cluster',
+      given: initialCluster.message,
+      stored: initialClusterText(members),
+    });
+  } else if (initialCluster !== null) {
+    const peerUrlsOf = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
+    compare('--initial-cluster', peerUrlsOf(initialCluster), peerUrlsOf(members));
+  }
+  const advertised = urlsOf(config.initialAdvertisePeerUrls);
+  compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
+  // The token is not stored, but the ids of the initial members depend on it.
+  if (!members.some(({ id, peerURLs }) => id === deriveMemberId(peerURLs, initialClusterToken))) {
+    ignored.push({ option: '--initial-cluster-token', given: initialClusterToken });
+  }
+  if (discoverySrv !== '') ignored.push({ option: '--discovery-srv', given: discoverySrv });
+  if (ignored.length === 0) return;
+  logger.info(
+    { dataDir, ignored },
+    'ignoring bootstrap options, the member has already been started',
+  );
+}
