@@ -95,7 +95,7 @@ test('three nodes in one process elect a leader, transfer leadership, and contin
   await assert.rejects(target.transferLeadership(), { code: 'MEMBER_NOT_LEADER' });
   const unknown = {
     code: 'MEMBER_BAD_TRANSFEREE',
-    message: /^there is no member nobody; there are /,
+    message: /^there is no member nobody; the members are /,
   };
   await assert.rejects(leader.transferLeadership('nobody'), unknown);
   await leader.transferLeadership(target.name);

@@ -52,7 +52,7 @@ test('a start says that it waits for another process, and gives up if that is su
   const { warnings, logger } = recordWarnings();
   const stop = new AbortController();
   const starting = startNode({ ...options, logger, signal: stop.signal });
-  await until('the node logs', () => /process \d+ starts the member/.test(warnings.join()));
+  await until('the node logs', () => /process \d+ is starting the member/.test(warnings.join()));
   stop.abort();
   await assert.rejects(starting, { name: 'AbortError' });
 
