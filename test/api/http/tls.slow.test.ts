@@ -345,7 +345,7 @@ test('the error for an unusable file names the option and the file', async () =>
     [{ ...server, cert: authority.folder }, /^--cert-file .* is a directory; name a file$/],
     [
       { ...server, key: other.key },
-      /^--key-file .*other\.key is not the key of --cert-file .*server\.crt; give both/,
+      /^--key-file .*other\.key is not the key of --cert-file .*server\.crt; use a matching pair/,
     ],
     [{ ...server, cert: server.key }, /^--cert-file .*server\.key contains no PEM certificate$/],
     [{ ...server, key: server.cert }, /^--key-file .*server\.crt contains no PEM private key$/],
