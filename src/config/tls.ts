@@ -3,7 +3,7 @@ import { readFileSync } from 'node:fs';
 import type { NamedFile, TlsRules } from '../tls/certificate-files.js';
 import { filesIn } from '../tls/certificate-folder.js';
 import { hasAllowList, notMemberReason } from '../tls/peer-certificate.js';
-import { toOpenSslCiphers, type TlsPlan } from '../tls/port-tls.js';
+import { type TlsPlan, toOpenSslCiphers } from '../tls/port-tls.js';
 import { isCredential, readablePath } from './credentials.js';
 import { ConfigError } from './errors.js';
 import type { NameOf, OptionKey, OptionValues } from './options.js';

@@ -9,7 +9,7 @@ import type { MemberOptions } from '../member/options.js';
 import type { PeerAddress } from '../raft/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
 import type { MemberMarker } from '../storage/member-store.js';
-import type { SurveyAnswer, MemberAnswer } from './survey.js';
+import type { MemberAnswer, SurveyAnswer } from './survey.js';
 
 /*
  * What the rules receive, and what they return. The rules are pure functions, which read no clock,

@@ -19,16 +19,16 @@ import type { Environment } from './ports.js';
 import { recordSeenCluster, SEEN_CLUSTER_FILE } from './set-aside.js';
 import { decideStatic } from './static-rules.js';
 import {
-  type SurveyAnswer,
   DESCRIBE_TIMEOUT_MS,
   hasAnswers,
   hasCluster,
   isEstablished,
   type MemberAnswer,
   NO_ANSWER,
+  primaryUrl,
   type Survey,
   survey,
-  primaryUrl,
+  type SurveyAnswer,
 } from './survey.js';
 
 /** Between two surveys of a process that waits. */

@@ -18,15 +18,15 @@ import {
   wait,
 } from './decision.js';
 import {
-  type SurveyAnswer,
-  toCandidate,
   hasCluster,
   hasLeader,
   isDirect,
   isEstablished,
   type MemberAnswer,
-  type Survey,
   primaryUrl,
+  type Survey,
+  type SurveyAnswer,
+  toCandidate,
 } from './survey.js';
 
 /** How `--join` must be set instead of the address of a load balancer. */
@@ -98,8 +98,9 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
   const { cluster } = first;
   // A member with --initial-cluster does not name its leader.
   const unmanaged = members.find((one) => !one.cluster.isLeaderless);
-  if (unmanaged)
+  if (unmanaged) {
     return `${unmanaged.url} does not run with --join; restart the members with --join`;
+  }
   // A member that has no log yet reports only its member list.
   const listedVoters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
   const configuration = first.configuration?.voters.length

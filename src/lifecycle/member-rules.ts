@@ -23,12 +23,12 @@ import {
 } from './decision.js';
 import { findStaticConflict } from './static-rules.js';
 import {
-  type SurveyAnswer,
   hasCluster,
   hasLeader,
   isEstablished,
   type MemberAnswer,
   type Survey,
+  type SurveyAnswer,
 } from './survey.js';
 
 /** The first reason to leave that applies ends the member. */

@@ -20,13 +20,13 @@ import {
   wait,
 } from './decision.js';
 import {
-  toCandidate,
   hasCluster,
   isDirect,
   isEstablished,
   type MemberAnswer,
-  type Survey,
   primaryUrl,
+  type Survey,
+  toCandidate,
 } from './survey.js';
 
 /**

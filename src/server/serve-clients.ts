@@ -85,8 +85,8 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
   member.leave(
     new ConfigError(
       '--initial-root-password-file is set, but authentication is disabled in data whose users ' +
-        'or roles were changed, so this member would serve every client; start the members without ' +
-        'the option where no client can reach them, add the user root, and run ' +
+        'or roles were changed, so this member would serve every client; start the members ' +
+        'without the option where no client can reach them, add the user root, and run ' +
         '`raftkv auth enable`; see docs/how-to/users.md, "From the first start"',
     ),
   );

@@ -6,7 +6,7 @@ import { urlsOf } from '../config/urls.js';
 import { VERSION } from '../lib/version.js';
 import type { WaitingPorts } from '../lifecycle/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
-import { type PeerServer, openPeerPort } from '../transport/server.js';
+import { openPeerPort, type PeerServer } from '../transport/server.js';
 import type { Setup } from './keys.js';
 import { connectionLimits, httpAccess } from './listeners.js';
 

@@ -74,7 +74,7 @@ function whyFailed({ reason, code, message }: TlsError): string {
   if (reason === 'wrong version number') return 'the peer does not use TLS';
   if (reason?.endsWith('no application protocol')) return ANSWERS_IN_HTTP1;
   if (code === 'ECONNRESET') {
-    return 'the peer closed the connection during the handshake; it may be restarting, or not use TLS';
+    return 'the peer closed the connection during the handshake; it is restarting or has no TLS';
   }
   return reason ?? message;
 }

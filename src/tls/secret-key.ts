@@ -11,7 +11,7 @@ import { createSecureContext, createServer, type TLSSocket } from 'node:tls';
 import { promisify } from 'node:util';
 import { DisconnectedError } from '../net/handshake.js';
 import { secureConnection } from './client-handshake.js';
-import { whyHandshakeFailed, HandshakeQueue } from './listeners.js';
+import { HandshakeQueue, whyHandshakeFailed } from './listeners.js';
 import { signCertificate } from './make-certificate.js';
 import { ANY_NAME, readPeerCertificate } from './peer-certificate.js';
 

@@ -21,8 +21,8 @@ import {
   receivedArgs,
   type Reply,
   type RequestHandler,
-  toResponse,
   type RpcName,
+  toResponse,
 } from './messages.js';
 import type { PeerMeter } from './peer-meters.js';
 import { PeerStream } from './stream.js';

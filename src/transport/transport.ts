@@ -66,8 +66,9 @@ export class GrpcTransport implements Transport, PeerClient {
     // network.
     const sentAt = performance.now();
     void reply.then((answer) => {
-      if (answer)
+      if (answer) {
         this.#peers.get(peer)?.meter.roundTrip.observe((performance.now() - sentAt) / 1000);
+      }
     });
     return reply;
   }

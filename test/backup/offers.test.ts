@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { type Listing, NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
+import { buildOffer, type Listing, NOTHING } from '../../src/backup/restore/listing.js';
 import { chooseBeginning } from '../../src/backup/restore/offers.js';
 import type { RestoreOffer } from '../../src/rpc/generated/raftkv.join.js';
 

@@ -1,11 +1,11 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
+import { buildOffer, NOTHING } from '../../src/backup/restore/listing.js';
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import type { JoiningState, Policy } from '../../src/lifecycle/decision.js';
 import { decideSelfManaged } from '../../src/lifecycle/joining-rules.js';
 import { decideStatic } from '../../src/lifecycle/static-rules.js';
-import { type SurveyAnswer, NO_ANSWER } from '../../src/lifecycle/survey.js';
+import { NO_ANSWER, type SurveyAnswer } from '../../src/lifecycle/survey.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 
 /** The URL of a process is a letter, and its id the place of that in the alphabet. */

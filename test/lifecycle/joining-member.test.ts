@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { parseBackupName } from '../../src/backup/names.js';
-import { NOTHING, buildOffer } from '../../src/backup/restore/listing.js';
+import { buildOffer, NOTHING } from '../../src/backup/restore/listing.js';
 import type { Restorer } from '../../src/backup/restore/offers.js';
 import { silentLogger } from '../../src/lib/logger.js';
 import type { NewIdentity } from '../../src/lifecycle/decision.js';

@@ -13,7 +13,7 @@ import {
 } from '@grpc/grpc-js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
-import { encodeArgs, toResponse, type RpcName } from '../../src/transport/messages.js';
+import { encodeArgs, type RpcName, toResponse } from '../../src/transport/messages.js';
 import { FakeHandler, knowing, testHandshake, TestMember } from './member.js';
 import { PEER, sampleArgs, sampleReplies } from './messages.js';
 

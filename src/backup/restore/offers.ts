@@ -1,6 +1,6 @@
 import { groupBy } from '../../lib/group-by.js';
 import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
-import { lastSegment, lastBackups, parseBackupName, scheduledAmong } from '../names.js';
+import { lastBackups, lastSegment, parseBackupName, scheduledAmong } from '../names.js';
 import type { ClusterMember } from './new-member.js';
 
 /*

@@ -16,7 +16,7 @@ import { type EtcdBackup, withBackup } from '../format/reader.js';
 import { candidatesAmong, isBackupName, parseBackupName } from '../names.js';
 import { splitLocation } from '../stores/location.js';
 import type { BackupStore, StoredFile } from '../stores/store.js';
-import { type Listing, NOTHING, buildOffer } from './listing.js';
+import { buildOffer, type Listing, NOTHING } from './listing.js';
 import { type ClusterMember, restoreMember } from './new-member.js';
 import { type Choice, restoredFrom, type Restorer } from './offers.js';
 
@@ -185,7 +185,7 @@ function requireFit(backup: EtcdBackup, location: string) {
   throw new ConfigError(
     `${location} does not fit into the heap: its keys (${keys} or more) need more than the ` +
       `${Math.round(keyBytes / 2 ** 20)} MiB that they may have. Nothing was restored. ` +
-      'Give each member as much memory as the members that wrote it: raise the limit of its container, ' +
+      'Give each member as much memory as the old ones had: raise the limit of its container, ' +
       'or --max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
   );
 }

@@ -128,8 +128,9 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
     wanted !== misconfigured.voters &&
     wanted === settings?.agreedVotersOption &&
     wanted < profile.voters;
-  if (!isAskedFor && !isKept)
+  if (!isAskedFor && !isKept) {
     return `the cluster wants ${wanted} voters, and nobody has asked for that`;
+  }
   if (outgoingVoters) return 'a change is under way';
   const running = replicas.filter(({ process }) => process?.member && voters.includes(process.id));
   const possible = Math.min(wanted, replicas.length - 1 + (replicas.length % 2));
