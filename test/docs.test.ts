@@ -74,7 +74,7 @@ test('prose, and the files in proto/, have at most 100 columns', () => {
   assert.deepEqual(long, []);
 });
 
-test('numbers in the documentation are those of the code', () => {
+test('numbers in the documentation match the code', () => {
   const wrong = pages.flatMap((page) =>
     wrongNumbers(read(page)).map((problem) => `${relative(root, page)}: ${problem}`),
   );

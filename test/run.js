@@ -50,7 +50,7 @@ const NIGHTLY = [
   'coordination/once.slow.test.ts',
   'cluster/replace.slow.test.ts',
 ];
-/** These begin first, so that no long process runs alone at the end. */
+/** These files start first, so that no long process runs alone at the end. */
 const LONGEST = [
   ...NIGHTLY,
   'compare',

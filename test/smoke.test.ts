@@ -4,7 +4,7 @@ import { connect } from '../src/client.js';
 import { Cluster } from './cluster/harness.js';
 import { until } from './until.js';
 
-test('three processes serve puts, reads, watches and locks, also after the leader was killed and restarted', async (t) => {
+test('three processes serve puts, reads, watches and locks, even after the leader was killed and restarted', async (t) => {
   const cluster = await Cluster.start({ program: 'raftkv', members: 3 });
   t.after(() => cluster.destroy());
   const client = await connect({ endpoints: cluster.endpoints });

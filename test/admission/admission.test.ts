@@ -75,14 +75,14 @@ async function start(capacity: number) {
 const countOf = (outcomes: string[], wanted: string) =>
   outcomes.filter((outcome) => outcome === wanted).length;
 
-test('keeps answering at five times its capacity, and appends nothing that it refuses', async () => {
+test('keeps answering at five times its capacity, and appends no request that it refuses', async () => {
   const { sim, member, offer, assertAllOk } = await start(300);
   const { revision } = member;
   const spike = offer(put, 1500, 12);
   await sim.pass(12_000);
   await assertAllOk(offer(put, 30, 1));
   const outcomes = await spike;
-  // What has started before the overload was noticed is late.
+  // Requests that started before the member noticed the overload are late.
   const answered = countOf(outcomes.slice(4 * 1500), 'ok');
   assert.ok(answered >= 0.9 * 8 * 300, `${answered} answers in 8 s`);
   assert.ok(member.revision - revision <= 30 + outcomes.length - countOf(outcomes, REFUSED));
@@ -114,18 +114,18 @@ test('a flood delays neither a quiet client, nor the leases and locks of its own
   assert.equal(member.term, term);
 });
 
-test('refuses nothing of a closed loop with 1,000 calls at once', async () => {
+test('refuses no request of a closed-loop client with 1,000 concurrent calls', async () => {
   const { send, assertAllOk } = await start(800);
   const loop = async () => [await send(put), await send(put), await send(put), await send(put)];
   await assertAllOk(...Array.from({ length: 1000 }, loop));
 });
 
-test('refuses nothing of a burst of 5,000 on an idle member', async () => {
+test('refuses no request in a burst of 5,000 to an idle member', async () => {
   const { burst, assertAllOk } = await start(3000);
   await assertAllOk(burst(put, 5000), burst(get, 5000));
 });
 
-test('refuses nothing during an election', async () => {
+test('refuses no request during an election', async () => {
   const { sim, leader, offer, assertAllOk } = await start(10_000);
   const loads = [offer(put, 500, 3), offer(get, 500, 3)];
   await sim.pass(500);
@@ -134,14 +134,14 @@ test('refuses nothing during an election', async () => {
   assert.notEqual(sim.cluster.leader, leader);
 });
 
-test('refuses nothing over links with 200 ms of delay', async () => {
+test('refuses no request over links with 200 ms of delay', async () => {
   const { sim, offer, burst, assertAllOk } = await start(10_000);
   sim.cluster.links.fate = () => [200];
   const later = sim.sleep(2000).then(() => burst(put, 2000));
   await assertAllOk(offer(put, 500, 3), offer(get, 500, 3), later);
 });
 
-test('refuses nothing while all disks pause for a second, and keeps its leader', async () => {
+test('refuses no request while all disks pause for a second, and keeps its leader', async () => {
   const { sim, leader, offer, assertAllOk } = await start(10_000);
   const loads = [offer(put, 1000, 3), offer(get, 1000, 3)];
   await sim.pass(500);
@@ -150,7 +150,7 @@ test('refuses nothing while all disks pause for a second, and keeps its leader',
   assert.equal(sim.cluster.leader, leader);
 });
 
-test('writes that were lost on the way to the leader do not keep later ones out', async () => {
+test('writes that were lost on the way to the leader do not block later writes', async () => {
   const { sim, follower, offer, burst, assertAllOk } = await start(10_000);
   const { links } = sim.cluster;
   links.fate = (from) => (from === follower.index ? [] : [1]);

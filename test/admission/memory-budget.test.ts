@@ -61,7 +61,7 @@ test('a user may add watches while another holds much more on small connections'
   assert.deepEqual([honest.mayGrow, hoard[0]?.mayGrow], [true, false]);
 });
 
-test('callers without credentials get a quarter, and evict only each other', () => {
+test('unauthenticated callers get a quarter of the budget, and evict only each other', () => {
   const { budget, evicted, open } = budgetOf(400, true);
   const user = open('user', 10);
   user.authenticate('alice');
@@ -71,7 +71,7 @@ test('callers without credentials get a quarter, and evict only each other', () 
   assert.deepEqual([evicted, budget.bytes], [['stranger'], 160]);
 });
 
-test('a user gets no more by holding memory without credentials too', () => {
+test('a user cannot get more memory by also opening unauthenticated connections', () => {
   const { evicted, open } = budgetOf(256_000, true);
   const honest = open('honest', 70_000, 'alice');
   open('without credentials', 60_000);
@@ -83,7 +83,7 @@ test('a user gets no more by holding memory without credentials too', () => {
   assert.deepEqual(evicted.slice(1), ['as a user']);
 });
 
-test('what a caller held before its login does not count for those without credentials', () => {
+test('memory that a caller held before its login no longer counts as unauthenticated', () => {
   const { evicted, open } = budgetOf(400, true);
   const user = open('user', 90);
   user.authenticate('alice');
@@ -103,7 +103,7 @@ test('while half of the budget is held, the largest connections may not add a wa
   );
 });
 
-test('a slow reader is evicted only if that makes room, and not for a stall of the member', async () => {
+test('a slow reader is evicted only if that makes room, and not because the member has stalled', async () => {
   const { budget, evicted, open, clock } = budgetOf(4 * MIB);
   const [fast, trickling, waiting] = [open('fast'), open('trickling'), open('waiting')];
   fast.addUnread(50 * MIB, true);
@@ -127,7 +127,7 @@ test('a slow reader is evicted only if that makes room, and not for a stall of t
   assert.deepEqual([evicted, budget.bytes], [['trickling'], 0]);
 });
 
-test('beyond the limit, clients that read nothing are evicted until the budget is within it', async () => {
+test('beyond the limit, clients that read nothing are evicted until memory use is within the limit', async () => {
   const { budget, evicted, open, clock } = budgetOf(4 * MIB);
   const trickling = open('trickling');
   trickling.addUnread(3 * MIB, true);
@@ -163,7 +163,7 @@ test('a slow reader is not evicted while another user has more unread responses'
   assert.deepEqual(evicted, ['bob']);
 });
 
-test('a client that has trickled while nobody waited is evicted as soon as a response waits', async () => {
+test('a client that has read very slowly is evicted as soon as another response has to wait', async () => {
   const { evicted, open, clock } = budgetOf(4 * MIB);
   const [trickling, waiting] = [open('trickling'), open('waiting')];
   trickling.addUnread(2 * MIB, true);
@@ -205,7 +205,7 @@ test('users take turns with their waiting responses, however many connections th
   reader.close();
 });
 
-test('a new response passes those that have waited, but does not starve them', async () => {
+test('a new response may overtake waiting responses, but does not starve them', async () => {
   const { budget, open } = budgetOf(4 * MIB);
   const reader = open('reader');
   const order: string[] = [];

@@ -27,7 +27,7 @@ async function start(t: TestContext) {
   return { member, clock, tables: clientServices(member, logger, { clock }).tables };
 }
 
-test('a member that is behind with reading refuses what it would answer late, but releases locks', async (t) => {
+test('a member with a backlog of input refuses requests that it would answer late, but releases locks', async (t) => {
   const { tables } = await start(t);
   const time = stopTime(t);
   const range = tables.findLast(({ unary }) => unary.has(Range.path))!.unary.get(Range.path)!;
@@ -64,7 +64,7 @@ test('a member that is behind with reading refuses what it would answer late, bu
 
 const putOf = (key: string) => ({ request: { case: 'requestPut', value: { key } } }) as const;
 
-test('calls of the gateway, of embedded nodes and of Lock wait in the lane, and cost nothing once late', async (t) => {
+test('calls from the gateway, embedded nodes and the Lock service are queued, and skipped once they are late', async (t) => {
   const { member, clock, tables } = await start(t);
   const gateway = new Gateway({
     tables,

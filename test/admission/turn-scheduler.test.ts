@@ -109,7 +109,7 @@ test('on a clock that stands still, each step of a task has its own turn', async
   );
 });
 
-test('a task runs inside one of another class, but not of its own', () => {
+test('a task can run inside a task of another class, but not inside one of its own class', () => {
   const { scheduler, add, done, turn } = start();
   scheduler.run('input', MEMBER, () => {
     add('input', 'input');
@@ -119,7 +119,7 @@ test('a task runs inside one of another class, but not of its own', () => {
   assert.deepEqual([[...done], turn()], [['get'], ['input']]);
 });
 
-test('callers without credentials get a quarter of the time of a user', () => {
+test('unauthenticated callers get a quarter of the time of a user', () => {
   const { flood, turn } = start();
   flood('stranger', new Owner(null, 'a', 1));
   flood('alice', new Owner('alice', 'a', 2));

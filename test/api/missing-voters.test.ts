@@ -3,7 +3,7 @@ import { test } from 'node:test';
 import { stalledVoters } from '../../src/api/services/cluster-status.js';
 import type { MemberApi } from '../../src/member/api.js';
 
-test('the stalled voters of a joint change include those that lose their vote', async () => {
+test('the stalled voters of a joint change include voters that lose their vote', async () => {
   const member = {
     consensus: {
       configuration: { voters: [1n, 2n, 4n], learners: [3n, 5n], outgoingVoters: [1n, 2n, 3n] },

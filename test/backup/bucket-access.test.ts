@@ -37,7 +37,7 @@ async function tokenFile(t: TestContext, token: string): Promise<string> {
   return path;
 }
 
-test('a web identity gets keys, renews them with its latest token, and outlasts a fault', async (t) => {
+test('a web identity gets keys, renews them with its latest token, and survives a fault', async (t) => {
   let now = Date.now();
   t.mock.method(Date, 'now', () => now);
   const [sts] = await serve(t, (_request, response, body) => {
@@ -111,7 +111,7 @@ test('a profile gives keys and a region', async (t) => {
   assert.match(requests[0]?.headers.authorization ?? '', /Credential=ann\/\d+\/eu-west-1\//);
 });
 
-test('the keys of a role do not pass a proxy that the process has set for all requests', async (t) => {
+test('requests for the keys of a role bypass a proxy that the process has set for all requests', async (t) => {
   const [agent] = await serve(t, (_request, response) =>
     response.end(JSON.stringify(keysFor('pod'))),
   );
@@ -136,7 +136,7 @@ test('no error shows the id of a key, or a token that is not valid in a header',
   await assert.rejects(list(), /^(?!.*hid).*Invalid character in header/s);
 });
 
-test('a proxy forwards requests in clear', async (t) => {
+test('a proxy forwards requests in plaintext', async (t) => {
   const { url, requests } = await fakeBucket(t);
   process.env['HTTP_PROXY'] = url.replace('//', '//ann:p%40ss@');
   process.env['AWS_ENDPOINT_URL_S3'] = 'http://store.invalid:9000';

@@ -1,4 +1,4 @@
-// Faults that a real store does not have on request. test/deployments/s3.ts uses a real one.
+// Faults that a real store cannot produce on demand. test/deployments/s3.ts uses a real store.
 import assert from 'node:assert/strict';
 import { Readable } from 'node:stream';
 import { test, type TestContext } from 'node:test';
@@ -64,7 +64,7 @@ test('an error has the explanation of the store, without secrets', async (t) => 
   await assert.rejects(bucket.list(), /with 400 Expired: The token "\.\.\." has expired; check/);
 });
 
-test('a slow upload goes on reading the backup, so that the member does not end it', async (t) => {
+test('a slow upload keeps reading the backup, so that the member does not end it', async (t) => {
   const { bucket, requests, stopping } = await scripted(t, [200, BEGUN]);
   t.mock.timers.enable({ apis: ['setInterval'] });
   let reads = 0;
@@ -84,7 +84,7 @@ test('a slow upload goes on reading the backup, so that the member does not end 
   await assert.rejects(written, { name: 'AbortError' });
 });
 
-test('no other answer counts as an empty bucket, and no error shows a secret', async (t) => {
+test('an unexpected response never counts as an empty bucket, and no error shows a secret', async (t) => {
   const { bucket } = await scripted(
     t,
     [200, '<html>Welcome</html>'],
@@ -119,7 +119,7 @@ test('an upload that fails with the status 200 is discarded', async (t) => {
   assert.match(requests.at(-1) ?? '', /^DELETE \/b\/p\/f\?.*uploadId=u/);
 });
 
-test('a stop does not wait for a store that is silent', async (t) => {
+test('stopping does not wait for a store that does not respond', async (t) => {
   const { bucket, requests, stopping } = await scripted(t);
   const listing = bucket.list();
   await until('the request arrives', () => requests.length > 0);

@@ -87,7 +87,10 @@ export class World {
     this.story.push(`timeline ${this.#numbers.toString(16)} begins at revision ${revision}`);
   }
 
-  /** Runs the cluster until the next disaster. Resolves to whether its backups may have rivals. */
+  /**
+   * Runs the cluster until the next disaster. Resolves to whether another cluster may have written
+   * competing backups.
+   */
   async live(): Promise<boolean> {
     const { random } = this;
     const first = this.#cluster;
@@ -173,7 +176,10 @@ export class World {
     this.begin(parent, [parent.timelineId, ...parent.pastTimelines]);
   }
 
-  /** Hidden replicas restore a second cluster. A person stops it, and the first one goes on. */
+  /**
+   * Hidden replicas restore a second cluster. An operator stops it, and the first cluster
+   * continues.
+   */
   async #fork(): Promise<true> {
     const parent = this.#cluster;
     await this.backUp();

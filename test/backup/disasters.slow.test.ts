@@ -95,7 +95,7 @@ function contains(file: File, other: File): boolean {
 
 async function play(world: World, directory: string, count: (what: string) => void) {
   const { random } = world;
-  /** Since the last choice of a person, two clusters have written backups that differ. */
+  /** Since an operator last chose a backup, two clusters have written backups that differ. */
   let hasRival = false;
   world.begin(null, []);
   for (let disaster = 0; disaster < DISASTERS; disaster++) {
@@ -135,7 +135,7 @@ async function play(world: World, directory: string, count: (what: string) => vo
       count(chosen ? 'went back as told' : 'passed over a damaged backup');
     }
     world.begin(file, past);
-    // The choice counts when the new cluster has recorded it.
+    // The choice takes effect when the new cluster has recorded it.
     if (chosen === undefined) continue;
     await world.backUp();
     hasRival = isUnsure;

@@ -165,7 +165,7 @@ test('rejects damaged and incomplete backups of etcd, and other files', async ()
   await assert.rejects(inspectBackup(fileWith(gzipSync(backup))), /unpack it with gunzip/);
 });
 
-test('every damaged byte is rejected or harmless, also without the hash', async () => {
+test('every damaged byte is rejected or harmless, even without the hash', async () => {
   for (let at = 0; at < backup.length - HASH_BYTES; at += at % 4096 < 400 ? 7 : 211) {
     const damaged = Buffer.from(backup);
     damaged[at]! ^= 0xff;

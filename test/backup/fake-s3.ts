@@ -33,7 +33,7 @@ export const KEYS = { AWS_ACCESS_KEY_ID: 'GK31', AWS_SECRET_ACCESS_KEY: 'hidden'
 export async function fakeBucket(t: TestContext, variables: NodeJS.ProcessEnv = KEYS) {
   const objects = new Map<string, Buffer>();
   const requests: IncomingMessage[] = [];
-  /** Each of them answers one download instead of the bucket. */
+  /** Each of these handlers answers one download instead of the bucket. */
   const faults: ((response: ServerResponse, content: Buffer) => unknown)[] = [];
   const [url] = await serve(t, (request, response, body) => {
     requests.push(request);

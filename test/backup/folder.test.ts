@@ -13,7 +13,7 @@ const NAME = 'n-1-20260102T120000Z-c00000000000000ab-h5d-r42.db';
 const open = (path: string) => openBackupStore(path, null, new AbortController().signal);
 const content = () => withHash(Readable.from([Buffer.alloc(512)]));
 
-test('a name has the member, the time, the timelines and the position, also one of 0.2.0', () => {
+test('a backup name contains the member, the time, the timelines and the position, including a name from 0.2.0', () => {
   const time = Date.UTC(2026, 0, 2, 12);
   const ids = { clusterId: 0xabn, timelineId: 0x5dn };
   const parsed = { member: 'n-1', time, ...ids, after: [], index: 0, revision: 42 };
@@ -40,7 +40,7 @@ test('the first backup creates the folder, and only its owner can read it', asyn
   assertMode(folder.locationOf(NAME), 0o600);
 });
 
-test('a backup that fails, is damaged or has no room leaves nothing', async (t) => {
+test('a backup that fails, is damaged or has no room leaves no file behind', async (t) => {
   const path = await temporaryDirectory(t);
   const folder = await open(path);
   async function* broken(): AsyncGenerator<Buffer> {
@@ -53,7 +53,7 @@ test('a backup that fails, is damaged or has no room leaves nothing', async (t) 
   assert.deepEqual(readdirSync(path), []);
 });
 
-test('a backup removes what killed members have left, but not what others write', async (t) => {
+test('a backup removes files that killed members have left behind, but not files that others are writing', async (t) => {
   const path = await temporaryDirectory(t);
   const partOf = (member: string) => `${NAME.replace('n-1', member).replace('r42', 'r41')}.part`;
   const [own, busy, abandoned] = [partOf('n-1'), partOf('n-2'), partOf('n-3')];

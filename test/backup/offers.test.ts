@@ -18,7 +18,9 @@ const file = (backup: string) => ({ ...folder(backup), isNamed: true });
 const offer = (...backups: string[]) => buildOffer(folder(...backups));
 const short = (location: string) => location.replace(/.*-c7-(.*)\.db/, '$1');
 
-/** The place of the member that restores, its backup and those passed over; `empty` or `wait`. */
+/**
+ * The index of the member that restores, its backup and the skipped backups; or `empty` or `wait`.
+ */
 function choice(...offers: (RestoreOffer | undefined)[]): string {
   const candidates = offers.map((restore, place) => ({ url: String(place), restore }));
   const beginning = chooseBeginning(candidates);
@@ -39,14 +41,14 @@ test('a store that does not answer delays the restore, a missing folder does not
   assert.equal(choice(buildOffer(MISSING), undefined, offer('h1-r1')), '2 h1-r1');
 });
 
-test('the last descendant counts, with its highest revision and index, not a time', () => {
+test('the latest timeline is chosen, and within it the highest revision and index, regardless of time', () => {
   assert.equal(choice(offer('h1-r900', 'h2-a1-r5'), offer('h1-r9', 'h2-a1-r6')), '1 h2-a1-r6');
   assert.equal(choice(offer('h1-r9'), offer('h2-a1-r9'), offer('h3-a2-r1')), '2 h3-a2-r1');
   assert.equal(choice(offer('h1-e8-r1', 'h1-e9-r1')), '0 h1-e9-r1');
   assert.equal(choice(offer('h1-r1'), offer('h1-r1')), '0 h1-r1');
 });
 
-test('the members wait among unrelated timelines, forks, and other files', () => {
+test('the members wait if there are unrelated timelines, forks, or other files', () => {
   assert.equal(choice(offer('h1-r1'), offer('h2-r9')), 'wait');
   assert.equal(choice(offer('h1-r1', 'h2-a1-r2', 'h3-a1-r3')), 'wait');
   assert.equal(choice(offer('h1-a2-r3', 'h2-a1-r2')), 'wait');
@@ -56,7 +58,7 @@ test('the members wait among unrelated timelines, forks, and other files', () =>
   assert.equal(choice(offer('one.db'), offer('one.db')), '0 one.db');
 });
 
-test('a named file comes before the backups of a folder', () => {
+test('a named file takes precedence over the backups in a folder', () => {
   const named = buildOffer(folder('h2-r7'), file('h1-r1'));
   assert.equal(choice(offer('h1-r9'), buildOffer(UNREACHABLE), named), '2 h1-r1 h1-r9 h2-r7');
   const superseded = { ...folder('other.db', 'h1-r1'), superseded: ['other.db'] };

@@ -46,7 +46,7 @@ async function contentOf(client: ClusterClient): Promise<string> {
   return kvs.map(({ key, value }) => `${String(key)}=${String(value).slice(0, 5)}`).join();
 }
 
-/** Plays a story with three simulated members. */
+/** Runs a scenario with three simulated members. */
 async function story(t: TestContext) {
   const cluster = await testCluster({ electionTimeoutMs: 300, heartbeatIntervalMs: 100 });
   t.after(() => cluster.close());
@@ -99,7 +99,7 @@ test('a restore replaces the keys on all members, also on one that is down', asy
   });
 });
 
-test('a restore ends the streams of clients, at each member when it gets there', async (t) => {
+test('each member ends the streams of its clients when it applies a restore', async (t) => {
   const { cluster, restore, play } = await story(t);
   await play(async () => {
     const backup = await backupOf(cluster);
@@ -129,7 +129,7 @@ test('a restore ends the streams of clients, at each member when it gets there',
   });
 });
 
-test('a backup needs no majority, and then says that it may lack writes', async (t) => {
+test('a backup works without a majority, but then reports that it may lack writes', async (t) => {
   const { cluster, play } = await story(t);
   await play(async () => {
     const leader = cluster.leader() as string;
@@ -336,7 +336,7 @@ test('a cluster that never had users still gets its initial root after a restore
   assert.ok(member.auth.view.isEnabled);
 });
 
-test('only root can keep a restore alive, and so keep writes refused', async (t) => {
+test('only root can keep a restore alive, and thereby keep writes blocked', async (t) => {
   const { member } = await startLeader(t);
   const alice = AuthUserAddRequest.encode({ name: 'alice', options: { noPassword: true } });
   await createRoot(member);

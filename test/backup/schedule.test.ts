@@ -113,7 +113,7 @@ const nameOf = (minute: number, revision: number, timelineId = 9n) =>
     revision,
   });
 
-test('a cluster writes one backup in each interval, whoever leads or restarts', async (t) => {
+test('a cluster writes one backup in each interval, even if the leader changes or members restart', async (t) => {
   const members = new Members(t);
   const [a, , c] = [members.start('a'), members.start('b'), members.start('c')];
   await members.pass(15);
@@ -186,7 +186,7 @@ test('with a key, the status warns while the newest backup is not encrypted', as
   assert.equal(a.status(null).warning, '');
 });
 
-test('a follower steps in for a leader that cannot write', async (t) => {
+test('a follower writes the backup if the leader cannot', async (t) => {
   const members = new Members(t);
   const a = members.start('a', { isBroken: true });
   members.start('b');
@@ -195,14 +195,14 @@ test('a follower steps in for a leader that cannot write', async (t) => {
   assert.ok(a.counts.failed > 0);
 });
 
-test('members with folders of their own each fill theirs', async (t) => {
+test('members with separate backup folders each write to their own folder', async (t) => {
   const members = new Members(t);
   for (const name of 'ab') members.start(name, { files: new Set() });
   await members.pass(15);
   assert.deepEqual(members.written, ['a@0', 'b@2', 'a@10', 'b@12']);
 });
 
-test('a backup from the future neither stops nor hurries the schedule', async (t) => {
+test('a backup with a future timestamp neither stops nor speeds up the schedule', async (t) => {
   const members = new Members(t);
   members.shared.add(nameOf(1_000, 1));
   members.revision = 2;
@@ -224,7 +224,7 @@ test('wall clocks that differ or jump do not change the schedule', async (t) => 
   assert.ok(Math.abs(b.status(null).ageSeconds - 300) <= 60);
 });
 
-test('a member that starts knows the age of the last backup, and soon the error', async (t) => {
+test('a member that starts knows the age of the last backup, and soon reports the backup error', async (t) => {
   const members = new Members(t);
   members.shared.add(nameOf(-30, 1));
   const a = members.start('a', { isBroken: true });
@@ -270,7 +270,7 @@ for (const [when, trouble] of [
   });
 }
 
-test('a backup that cannot be read back does not count, and the next tries become rare', async (t) => {
+test('a backup that cannot be read back does not count, and further attempts back off', async (t) => {
   const members = new Members(t);
   const { counts } = members.start('a', { isUnreadable: true });
   await members.pass(26);

@@ -34,7 +34,9 @@ async function keyFileOf(t: TestContext, ...keys: string[]): Promise<string> {
   return path;
 }
 
-/** One try of `--restore-from`. Returns `restored`, the next backup, or why the member waits. */
+/**
+ * One attempt of `--restore-from`. Returns `restored`, the next backup, or why the member waits.
+ */
 async function restore(t: TestContext, restoreFrom: string, keyFile: string | null = null) {
   const config = { dataDir: await temporaryDirectory(t), walDir: null, backups: null, restoreFrom };
   const directory = await openDataDirectory(config.dataDir);
@@ -60,7 +62,7 @@ test('an upload has a checksum, and is removed if it is read back with damage', 
   assert.deepEqual([...objects], [[OLD, BACKUP]]);
 });
 
-test('a backup stays if only its download fails', async (t) => {
+test('a backup is kept if only its download fails', async (t) => {
   const { objects, faults } = await fakeBucket(t);
   await write(BUCKET, null, 'latest.db');
   for (const name of ['latest.db', NEW]) {
@@ -130,7 +132,7 @@ test('an old backup under a name with a later revision counts as damaged', async
   assert.match(stderr, /r9000000\.db does not match its content/);
 });
 
-test('a listed name never leads out of the prefix or of the temporary folder', async (t) => {
+test('a listed name never escapes the prefix or the temporary folder', async (t) => {
   const { objects, faults } = await fakeBucket(t);
   const victim = join(await temporaryDirectory(t), 'application.db');
   writeFileSync(victim, 'precious');

@@ -82,7 +82,7 @@ async function machine(t: TestContext) {
       const { kvs } = await withClient((client) => client.get('\0', { rangeEnd: '\0' }));
       return kvs.map(({ key }) => key.toString()).join();
     },
-    /** Starts the member, and resolves to the answer of `/readyz` once that says more. */
+    /** Starts the member, and resolves to the answer of `/readyz` once it has details. */
     async startWaiting(): Promise<string> {
       void start().catch(() => undefined);
       let answer = '';
@@ -96,7 +96,7 @@ async function machine(t: TestContext) {
   };
 }
 
-test('--backup-dir is enough to return, and the log says with what', async (t) => {
+test('--backup-dir is enough for an automatic restore, and the log describes the restored data', async (t) => {
   const member = await machine(t);
   await member.start();
   await member.save('a');
@@ -180,7 +180,7 @@ test('a backup that is saved by hand into the folder counts like a scheduled one
   assert.equal(await member.keys(), 'later,scheduled');
 });
 
-test('a file with another name is not passed over until a later backup exists', async (t) => {
+test('a file with another name is not skipped until a later backup exists', async (t) => {
   const member = await afterLastBackup(t);
   const mine = join(member.folder, 'mine.db');
   await member.run('snapshot', 'save', mine);
@@ -195,7 +195,7 @@ test('a file with another name is not passed over until a later backup exists', 
   assert.equal(await member.keys(), 'later,next,scheduled');
 });
 
-test('an old backup does not pass for one with a later index, or of a later timeline', async (t) => {
+test('an old backup is rejected if it is renamed to a later index or a later timeline', async (t) => {
   const member = await machine(t);
   await member.start();
   const old = await member.save('old');
@@ -209,7 +209,7 @@ test('an old backup does not pass for one with a later index, or of a later time
   }
 });
 
-test('a name does not supersede a timeline that its content does not follow', async (t) => {
+test('a backup name cannot supersede a timeline from which the content does not descend', async (t) => {
   const [member, other] = [await machine(t), await machine(t)];
   await Promise.all([member.start(), other.start()]);
   const [own, foreign] = [await member.save('own'), await other.save('foreign')];
@@ -284,7 +284,7 @@ test('the time in a name does not choose the backup of --restore-from', async (t
   assert.equal(await member.keys(), 'new,old');
 });
 
-test('a person chooses between unrelated timelines, and only once', async (t) => {
+test('an operator chooses between unrelated timelines, and only once', async (t) => {
   const member = await machine(t);
   await member.start();
   const precious = await member.save('precious');
@@ -327,7 +327,7 @@ test('a backup that does not fit into the heap is neither restored nor loaded', 
     [],
   );
 
-  // A restore by hand cannot know the heap of the member, so the start checks it.
+  // A manual restore cannot know the heap size of the member, so the member checks it at startup.
   process.env = env;
   rmSync(member.dataDir, { recursive: true });
   assert.equal(
@@ -340,7 +340,7 @@ test('a backup that does not fit into the heap is neither restored nor loaded', 
   await member.start();
 });
 
-test('status, doctor and config check say that backups fail, also after a restart', async (t) => {
+test('status, doctor and config check say that backups fail, even after a restart', async (t) => {
   const member = await machine(t);
   const check = (...more: string[]) => raftkv(['config', 'check', ...member.flags, ...more]);
   await member.start();
@@ -356,7 +356,7 @@ test('status, doctor and config check say that backups fail, also after a restar
       writeFileSync(member.folder, '');
       return true;
     } catch {
-      return false; // a backup was under way
+      return false; // a backup was in progress
     }
   });
   await member.start();

@@ -1,4 +1,5 @@
-// A cluster that began empty instead would look to its clients as if all keys had been deleted.
+// If the cluster started empty instead, it would look to its clients as if all keys had been
+// deleted.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { symlink } from 'node:fs/promises';

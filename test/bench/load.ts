@@ -38,7 +38,7 @@ export const WORKLOADS = {
   'put, random keys': { path: Put.path, next: putOnRandomKey },
 } satisfies Record<string, Workload>;
 
-/** Sends one request. Rejects if the reply is wrong, because the speed of errors says nothing. */
+/** Sends one request. Rejects if the reply is wrong, because the speed of errors is meaningless. */
 export async function send(
   connection: GrpcConnection,
   { path, next, expected }: Workload,

@@ -120,7 +120,7 @@ test('adds to an authority, and never replaces a key', async () => {
   assert.deepEqual(contents(), before);
   assert.equal((await certs('create --clients alice')).stderr, '');
   assert.deepEqual({ ...contents(), ...before }, contents());
-  // What is left of an authority must not get a new one.
+  // If one file of an authority is missing, the command must not create a new authority.
   for (const lost of ['ca.key', 'ca.crt']) {
     fs.rmSync(join(dir, lost));
     const left = contents();
@@ -180,7 +180,7 @@ test('rejects wrong arguments before it writes', async () => {
   assert.deepEqual(paths(), before);
 });
 
-test('--tls-dir stands for the options of both ports, and each of them overrides it', async () => {
+test('--tls-dir stands for the options of both ports, and each of these options overrides it', async () => {
   const printed = async (...flags: string[]) =>
     (await command(['config', 'print', '--tls-dir=/t', ...flags])).stdout.replaceAll(/ +#.*/g, '');
   const all = await printed();

@@ -397,7 +397,7 @@ test('endpoints that do not answer', async () => {
   await assertFails({ [`get k --endpoints https://127.0.0.1:${port}`]: [1, /does not use TLS/] });
 });
 
-test('flags come before RAFTKV_ variables, and these before ETCDCTL_ variables', async () => {
+test('flags take precedence over RAFTKV_ variables, which take precedence over ETCDCTL_ variables', async () => {
   const both = { RAFTKV_ENDPOINTS: 'ours:x', ETCDCTL_ENDPOINTS: 'theirs:x' };
   for (const [args, given, endpoint] of [
     [[], { ETCDCTL_ENDPOINTS: 'theirs:x' }, 'theirs:x'],

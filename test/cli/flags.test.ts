@@ -43,7 +43,7 @@ test('a command receives the flags that it declares, with their types', async (t
   ]);
 });
 
-test('the password loses a final newline, as the file of root does', async () => {
+test('a trailing newline is removed from the password, as from the password file of root', async () => {
   const { auth } = await readGlobals(
     new Map(Object.entries({ user: 'root', password: 'a\n' })),
     false,
@@ -73,7 +73,7 @@ test('arguments and values keep their text', () => {
   }
 });
 
-test('the word after a flag is its value, also if it looks like a flag', () => {
+test('the word after a flag is its value, even if it looks like a flag', () => {
   for (const word of ['-1', '--', '--prefix', '--prefix=0', '--out', '-ojson', '--unknown']) {
     const { given, args } = parse(`--out ${word} key`);
     assert.deepEqual({ given, args }, { given: { out: word }, args: ['key'] });

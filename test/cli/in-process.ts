@@ -4,7 +4,7 @@ import { main } from '../../src/cli/main.js';
 import { cleanEnvironment, type Ran, type RunOptions } from './raftkv.js';
 
 export interface Surroundings extends RunOptions {
-  /** Closes stdout after so many lines, as `head` does. This ends a watch. */
+  /** Closes stdout after this many lines, as `head` does. This ends a watch. */
   readonly maxLines?: number;
   /** Whether stderr is a terminal. */
   readonly hasTerminal?: boolean;

@@ -220,7 +220,7 @@ test('member replace rejects a running member, the only voting member, and a wro
   }
 });
 
-test('member replace finds the failed member by name, and does not take the new one for it', () => {
+test('member replace finds the failed member by name, and does not mistake the new member for it', () => {
   const urls = ['http://h3:2380'];
   assert.equal(findFailed(cluster({}, {}, dead), 'n3', urls), 3n);
   assert.equal(findFailed(cluster({}, {}, learner), 'n3', urls), 0n);

@@ -5,11 +5,11 @@ import { until } from '../until.js';
 import { cleanEnvironment, type Environment, executable } from './raftkv.js';
 
 export interface RunningOptions extends SpawnOptions {
-  /** `pipe`: input that stays open. None unless given. */
+  /** `pipe`: stdin stays open. By default the process has no input. */
   readonly stdin?: 'ignore' | 'pipe';
-  /** What is run, in place of raftkv. */
+  /** The program to run instead of raftkv. */
   readonly program?: readonly string[];
-  /** A file descriptor in place of the pipe that is listened to. */
+  /** A file descriptor to use instead of the pipe from which the test reads. */
   readonly stdout?: 'pipe' | number;
 }
 
@@ -84,7 +84,7 @@ export class Running {
     this.#child.kill(signal);
   }
 
-  /** For the end of a test, whatever has happened. */
+  /** Cleans up at the end of a test, whatever has happened. */
   async kill(): Promise<void> {
     this.signal('SIGKILL');
     await this.ended;
@@ -103,7 +103,7 @@ export function startLogged(
   return started;
 }
 
-/** Whether a process of this id is there. */
+/** Whether a process with this id exists. */
 export function isAlive(pid: number): boolean {
   try {
     process.kill(pid, 0);

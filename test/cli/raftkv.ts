@@ -21,7 +21,10 @@ export interface RunOptions {
   readonly environment?: Environment;
 }
 
-/** The environment of this process without what the programs under test look at, and `more`. */
+/**
+ * The environment of this process, without the variables that the tested programs read, plus
+ * `more`.
+ */
 export function cleanEnvironment(more?: Environment): NodeJS.ProcessEnv {
   const kept = Object.entries(process.env).filter(
     ([name]) => !/^(RAFTKV|ETCDCTL|ETCD)_/.test(name),

@@ -98,7 +98,7 @@ test('a cluster with TLS and users from the printed settings', options, async ()
   assert.equal(await succeeds(as('app', 'put app/a 1')), 'OK\n');
   assert.match((await command(as('app', 'put other 1'))).stderr, /permission denied/);
   assert.match(await succeeds(['doctor', first.file]), /^warning +cluster .* use --user/m);
-  // The endpoint is that of another member than the file describes.
+  // The endpoint belongs to a different member than the one that the file describes.
   assert.match(await succeeds([...as('root', 'doctor'), second.file]), /cluster healthy/);
   const anonymous = ['get', 'a', `--endpoints=${endpoint}`, `--cacert=${join(dir, 'ca.crt')}`];
   assert.notEqual((await command(anonymous)).code, 0);

@@ -38,7 +38,7 @@ function start(args: readonly string[], environment?: Record<string, string>): R
   return started;
 }
 
-/** One line on stderr beside the log, and nothing on stdout. */
+/** Expects one line on stderr besides the log, and nothing on stdout. */
 async function assertRejects(
   args: readonly string[],
   code: number,

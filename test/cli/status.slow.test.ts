@@ -51,7 +51,8 @@ test('status and doctor behind a forwarded port, while members fail', options, a
   const members = [await place('n1'), await place('n2'), await place('n3')];
   const cluster = members.map(({ name, peer }) => `${name}=http://127.0.0.1:${peer}`).join();
   const [first = '', second = ''] = members.map(({ endpoint }) => endpoint);
-  // From here, the advertised URL of n2 leads to n1, and those of the others lead nowhere.
+  // From here on, the advertised URL of n2 leads to n1, and the URLs of the other members lead
+  // nowhere.
   const advertised = ['http://127.0.0.1:1', first, 'http://127.0.0.1:1'];
   const running = members.map(({ args }, position) =>
     start([

@@ -57,7 +57,7 @@ scenario('sets the number of voters, and shows zones', ['--bcrypt-cost=4'], asyn
   await shows('status', /^zone c: 1 voter; the cluster survives its loss$/m);
   await shows('doctor', /^warning +voters +the cluster is set to 3 voters, .* is 5 at r3; /m);
 
-  // As a changed value of the chart does.
+  // A changed value in the Helm chart has the same effect.
   for (const replica of [second, first]) await restart(replica, ['--voters=5']);
   await shows('status -w json', /"wantedVoters":5/);
 

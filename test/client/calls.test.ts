@@ -121,7 +121,7 @@ test('a member that did not answer a write is used again only after it has answe
   await putFor6Seconds();
   assert.equal(puts(), 1);
   assert.ok(first.calls.length > 2, 'it is probed');
-  // A write rather waits for the next leader.
+  // A write waits for the next leader instead.
   for (const member of others) member.answer = failing(14, 'etcdserver: no leader');
   const put = client.put('k', 'v');
   await clock.run(1_000);
@@ -296,7 +296,7 @@ test('sends no token while authentication is disabled', async () => {
   assert.deepEqual(tokens.seen, ['authenticate', 'undefined']);
 });
 
-test('pauses before it repeats a refused call, and only while its budget for retries lasts', async () => {
+test('backs off before it retries a refused call, and retries only while its retry budget lasts', async () => {
   for (const member of members) member.answer = failing(2, 'etcdserver: too many requests');
   const attempts = (): number => asked().reduce((sum, count) => sum + count);
   const calls = Array.from({ length: 100 }, () =>

@@ -150,7 +150,7 @@ test('delivers received events before it reports a compacted revision', async ()
   assert.equal((reader.error as ClientError).compactRevision, 30);
 });
 
-test('retries with increasing pauses while no member is reachable', async () => {
+test('retries with increasing backoff while no member is reachable', async () => {
   const { reader, stream } = await watching();
   stream.reply(created(1, 5));
   one.state = other.state = 'refuses';

@@ -1,4 +1,4 @@
-// Accidents that a cluster survives, unless its own automation makes them worse.
+// Failures that a cluster survives, unless its own automation makes them worse.
 import assert from 'node:assert/strict';
 import { readdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -9,7 +9,7 @@ import { CallError, callOnce, electionTimeoutMs } from './harness.js';
 import { type Replica, type Replicas, scenario, type Three } from './replicas.js';
 import { addWithSlowDisks, delaySyncs, FOR_EVER_MS, whyNoSlowDisk } from './slow-disk.js';
 
-/** Longer than a leader waits before it takes the vote of a member. */
+/** Longer than a leader waits before it demotes a voter. */
 const AWAY_MS = 7 * electionTimeoutMs;
 
 /** Resolves to whether the write has succeeded in time. */
@@ -27,14 +27,16 @@ function writes(replica: Replica): Promise<void> {
   return replica.until('commits a write', () => put(replica));
 }
 
-/** The entry of a change contains its reason. No log line tells of it before its commit. */
+/**
+ * The entry of a change contains its reason. No log line reports the change before it is committed.
+ */
 function hasOnDisk({ dataDir }: Replica, text: string): boolean {
   const files = readdirSync(dataDir, { recursive: true, encoding: 'utf8' });
   const logs = files.filter((file) => file.endsWith('.log'));
   return logs.some((file) => readFileSync(join(dataDir, file)).includes(text));
 }
 
-/** Of three voters and a learner. */
+/** The cluster has three voters and a learner. */
 async function rolesOf(replicas: Replicas) {
   await replicas.hasVoters(3);
   const leader = await replicas.leader();
@@ -45,7 +47,7 @@ async function rolesOf(replicas: Replicas) {
 }
 
 scenario(
-  'while the disk of a voter hangs, another voter that is away keeps its vote',
+  'while the disk of a voter hangs, another voter that is down keeps its vote',
   [],
   async (replicas) => {
     await addWithSlowDisks(replicas, 4);
@@ -71,7 +73,7 @@ scenario(
 );
 
 scenario(
-  'three of four replicas go on when the leader dies while it replaces a voter',
+  'three of four replicas keep serving when the leader dies while it replaces a voter',
   [],
   async (replicas) => {
     await addWithSlowDisks(replicas, 4);
@@ -93,7 +95,7 @@ scenario(
 );
 
 scenario(
-  'when twelve of fifteen replicas stop at once, the other three get the votes',
+  'when twelve of fifteen replicas stop at once, the other three become the voters',
   [],
   async (replicas) => {
     const voters = await addWithSlowDisks(replicas, 3);
@@ -112,7 +114,7 @@ scenario(
 );
 
 scenario(
-  'a lone replica goes on when a second one joins and crashes',
+  'a single replica keeps serving when a second one joins and crashes',
   ['--leave-on-stop'],
   async (replicas) => {
     const [lone, ...others] = (await replicas.add(3)) as Three;
@@ -138,7 +140,7 @@ scenario(
     const witness = second[0] as Replica;
     await writes(witness);
 
-    // If a host has got the lost vote, that host fails next.
+    // If a host has received the vote of the lost host, that host fails next.
     await sleep(AWAY_MS);
     const voters = await replicas.voters(witness);
     const next = voters.filter((voter) => second.includes(voter)).length > 1 ? second : third;

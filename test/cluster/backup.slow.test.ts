@@ -365,7 +365,7 @@ test(
     await member.until('has an empty backup', () =>
       backups().some((name) => name.endsWith('-r1.db')),
     );
-    // Its revision passes that of the good backup.
+    // Its revision overtakes the revision of the good backup.
     for (const key of ['a', 'b', 'c']) await callOnce(member.clientPort, methods.put, { key });
     await member.until('has removed the empty backup', () => {
       const names = backups().join();

@@ -70,7 +70,8 @@ test('a copy of a data directory that is in use stops without voting', options, 
 
 test('a copy of a member that runs does not displace it', options, async () => {
   cluster = await Cluster.start({ program: 'raftkv', members: 3 });
-  // Followers grant their leader a new term at any time, and so they would its copy.
+  // Followers grant their leader a new term at any time, so they would also grant one to a copy of
+  // the leader.
   const member = await cluster.leader();
   member.pause();
   copy = copyOf(member, { client: await freePort(), peer: await freePort() });

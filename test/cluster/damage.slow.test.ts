@@ -91,7 +91,7 @@ test(
 );
 
 test(
-  'a member that a damaged filter has stopped while it applied a put repairs it',
+  'a member that stopped at a damaged filter while it applied a put repairs the filter',
   raftkvOnly,
   async (t) => {
     const cluster = await clusterWithKey(t, 3);
@@ -108,7 +108,7 @@ test(
 );
 
 test(
-  'a single member with damaged data keeps them, and does not start again',
+  'a single member with damaged data keeps the data, and does not start again',
   raftkvOnly,
   async (t) => {
     const [member] = (await clusterWithKey(t, 1)).members as [MemberProcess];

@@ -21,7 +21,7 @@ import { assertMembersEqual, assertNothingLost, Writers } from './writers.js';
  */
 
 const options = { timeout: TEST_TIMEOUT_MS };
-/** Of leases that must survive all faults. */
+/** The TTL of leases that must survive all faults. */
 const TTL_SECONDS = 60;
 const hasEtcdctl = spawnSync('etcdctl', ['version']).status === 0;
 const RAFTKV = [process.execPath, executable] as const;
@@ -54,7 +54,7 @@ before(async () => {
   client = await connect({ endpoints: cluster.endpoints });
   npm = new Etcd3({
     hosts: cluster.endpoints.map((endpoint) => `http://${endpoint}`),
-    // Otherwise it waits for ever for a paused member.
+    // Otherwise it waits forever for a paused member.
     defaultCallOptions: ({ isStream }) => (isStream ? {} : { deadline: Date.now() + 3_000 }),
   });
   writers = new Writers(cluster, 4);
@@ -190,7 +190,7 @@ async function queueFor(what: string) {
   return queue;
 }
 
-/** Resolves when each client has got further. */
+/** Resolves when each client has made progress. */
 async function allContinue(): Promise<void> {
   await Promise.all([writers.progress(50), ...workloads.map((workload) => workload.progress(5))]);
 }

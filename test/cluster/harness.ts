@@ -23,7 +23,7 @@ export interface ClusterOptions {
   readonly members: number;
   /** Default: static, which is all that etcd has. */
   readonly bootstrap?: Bootstrap;
-  /** Milliseconds; the heartbeat interval is a tenth of it. Default: that of the program. */
+  /** Milliseconds; the heartbeat interval is a tenth of it. Default: the default of the program. */
   readonly electionTimeoutMs?: number;
   readonly extraArgs?: readonly string[];
   /** Additional flags for one member. They override all others. */
@@ -50,7 +50,10 @@ export const peerUrlOf = ({ peer }: Place, scheme = 'http') => `${scheme}://127.
 
 /** Much longer than any call takes. */
 const CALL_TIMEOUT_MS = 60_000;
-/** After a condition that asks a member. Without it, waiting takes CPU time from the members. */
+/**
+ * The pause after checking a condition that queries a member. Without it, polling takes CPU time
+ * from the members.
+ */
 const PROBE_PAUSE_MS = 60;
 
 /** A failed call with its gRPC status. */

@@ -28,7 +28,7 @@ export class Link {
   }
 
   /**
-   * Nobody can connect any more, and open connections break. The member itself can still connect to
+   * New connections fail, and open connections break. The member itself can still connect to
    * others.
    */
   close(): void {

@@ -28,7 +28,7 @@ function cutNewestLog(member: MemberProcess): void {
 }
 
 test(
-  'a follower whose disk lost acknowledged log entries recovers them, and counts again',
+  'a follower whose disk lost acknowledged log entries recovers them, and counts for the majority again',
   options,
   async () => {
     cluster = await Cluster.start({ program: 'raftkv', members: 3 });

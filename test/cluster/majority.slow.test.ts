@@ -12,8 +12,8 @@ import {
 import { assertMembersEqual } from './writers.js';
 
 /*
- * A majority that is alive always goes on, whichever members started when. `CLUSTER_PROGRAM=etcd`
- * runs the same with etcd.
+ * A majority that is alive always keeps serving, regardless of when each member started.
+ * `CLUSTER_PROGRAM=etcd` runs the same with etcd.
  */
 
 const options = {

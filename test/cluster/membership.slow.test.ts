@@ -232,7 +232,7 @@ test('rejects adding or promoting a member right after another one has died', op
   const learner = await cluster.add('m2', first, true);
   const ID = (await listed(first)).find(({ isLearner }) => isLearner)?.ID as bigint;
   const promote = () => callOnce(first.clientPort, methods.memberPromote, { ID });
-  // Compared with these, the last few entries do not matter for being in sync.
+  // Compared with these entries, the last few entries do not matter for being in sync.
   for (let n = 1; n <= 50; n++) await put(String(n));
   learner.start();
   await untilStored(learner, 'k', '50');

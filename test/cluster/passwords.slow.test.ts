@@ -15,7 +15,7 @@ import { call, Cluster, program, TEST_TIMEOUT_MS } from './harness.js';
 const options = { timeout: TEST_TIMEOUT_MS };
 const FAILED = 'etcdserver: authentication failed, invalid user ID or password';
 const NO_PASSWORD = 'auth: authentication failed, password was given for no password user';
-/** Of `pässword`, made by etcd with --bcrypt-cost=4. */
+/** The hash of `pässword`, made by etcd with --bcrypt-cost=4. */
 const HASH = '$2a$04$0.E8SEGeWbCjjgg4VIoE1utXjIwP7/JIXG5mQMKYiSBGfaNUb.EpK';
 const b64 = (text: string): string => Buffer.from(text).toString('base64');
 

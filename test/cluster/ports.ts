@@ -34,7 +34,7 @@ export async function freePort(): Promise<number> {
   }
 }
 
-/** Returns the first port of an unused block, also for `raftkv dev --base-port`. */
+/** Returns the first port of an unused block, for example for `raftkv dev --base-port`. */
 export async function freeBasePort(): Promise<number> {
   for (let attempt = 0; attempt < MAX_ATTEMPTS; attempt++) {
     const first = LOWEST_PORT + randomInt(BLOCKS) * BLOCK;

@@ -32,7 +32,7 @@ import { Workload } from './workloads.js';
 const options = { timeout: TEST_TIMEOUT_MS };
 /**
  * As in the image, but with a small heap, which gives clients a budget of 32 MiB. By default the
- * budget, and the garbage that V8 and the C library keep beside it, depend on the machine.
+ * budget, and the garbage that V8 and the C library keep in addition, depend on the machine.
  */
 const SMALL_HEAP = [
   'env',
@@ -193,7 +193,7 @@ const peakMiB = () =>
   Number(/^VmHWM:\s+(\d+)/m.exec(readFileSync(`/proc/${member.pid}/status`, 'utf8'))![1]) / 1024;
 
 for (const [what, attack] of Object.entries(attacks)) {
-  test(`serves others beside ${what}`, options, async (t) => {
+  test(`serves other clients in spite of ${what}`, options, async (t) => {
     const connection = await GrpcConnection.open('127.0.0.1', member.clientPort);
     t.after(() => connection.close());
     let served = 0;
@@ -226,7 +226,7 @@ test('starts with much data and a long log in little memory', options, async (t)
 });
 
 test(
-  'silent connections leave file descriptors for clients, peers and databases',
+  'idle connections leave file descriptors for clients, peers and databases',
   options,
   async (t) => {
     const [pair, metrics] = [

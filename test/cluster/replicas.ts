@@ -10,12 +10,12 @@ import { findLeader, type ListedMember, MemberProcess, TEST_TIMEOUT_MS } from '.
 import { freePort } from './ports.js';
 import { Increments } from './workloads.js';
 
-/** Clients know the ports of so many replicas, as if they were behind a load balancer. */
+/** Clients know the ports of this many replicas, as if they were behind a load balancer. */
 const CLIENT_PORTS = 7;
 
 /** A process that runs with `--join`. */
 export class Replica extends MemberProcess {
-  /** Of the next start. */
+  /** The peer address for the next start. */
   peerHost = '127.0.0.1';
   peerPort = 0;
   /** A command that starts the program, such as `env`. */
@@ -36,7 +36,7 @@ export class Replica extends MemberProcess {
 
 /** The replicas of a self-managed cluster on this machine, operated as an orchestrator would. */
 export class Replicas {
-  /** Those that discovery shows. */
+  /** The replicas that discovery returns. */
   all: Replica[] = [];
   readonly directory = mkdtempSync(join(tmpdir(), 'raftkv-replicas-'));
   readonly #clientPorts: number[] = [];
@@ -47,7 +47,7 @@ export class Replicas {
     private readonly flags: readonly string[],
   ) {}
 
-  /** Without replicas. Everything is removed after the test. */
+  /** Creates a cluster without replicas. Everything is removed after the test. */
   static async prepare(t: TestContext, flags: readonly string[] = []): Promise<Replicas> {
     const replicas = new Replicas(t, flags);
     t.after(async () => {
@@ -107,7 +107,7 @@ export class Replicas {
     return added;
   }
 
-  /** Stops replicas at once and for good. */
+  /** Stops replicas permanently, all at the same time. */
   async remove(replicas: readonly Replica[]): Promise<void> {
     const endings = await Promise.all(replicas.map((replica) => replica.terminate()));
     replicas.forEach(({ log }, place) => assert.equal(endings[place], 0, log));

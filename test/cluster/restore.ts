@@ -1,4 +1,4 @@
-// What the tests of `--restore-from` share: those of a folder, and those of a real S3 server.
+// Shared by the tests of `--restore-from` with a folder and with a real S3 server.
 import assert from 'node:assert/strict';
 import { logLines } from '../flags/daemon.js';
 import { methods } from '../wire/etcd-messages.js';

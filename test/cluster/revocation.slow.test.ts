@@ -5,7 +5,7 @@ import { methods } from '../wire/etcd-messages.js';
 import { callOnce, Cluster, type MemberProcess, TEST_TIMEOUT_MS } from './harness.js';
 
 test(
-  'a member takes no part while its certificate is revoked',
+  'a member does not participate while its certificate is revoked',
   { timeout: TEST_TIMEOUT_MS },
   async (t) => {
     const authority = new Authority();
@@ -20,7 +20,7 @@ test(
         `--peer-cert-file=${pairs.get(name)!.cert}`,
         `--peer-key-file=${pairs.get(name)!.key}`,
         `--peer-trusted-ca-file=${authority.ca}`,
-        // The owner of a stolen key does not use the list.
+        // An attacker with a stolen key would not use the revocation list.
         `--peer-crl-file=${name === 'm3' ? '' : crl}`,
       ],
     });

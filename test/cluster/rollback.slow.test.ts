@@ -9,8 +9,8 @@ import { callOnce } from './harness.js';
 import { type Replica, Replicas, scenario, type Three } from './replicas.js';
 
 /*
- * Virtual machines return to snapshots of their disks, or are cloned. The limits are so small that
- * the log is compacted after a few writes, and a member that lags gets a snapshot.
+ * Virtual machines are rolled back to snapshots of their disks, or are cloned. The limits are so
+ * small that the log is compacted after a few writes, and a member that lags gets a snapshot.
  */
 
 const FLAGS = ['--snapshot-count=10', '--snapshot-catchup-entries=5'];
@@ -83,35 +83,39 @@ async function assertDiverged(
   assert.equal(status.code, EXIT_DEGRADED);
 }
 
-scenario('a learner stops if the only voter returns to a snapshot', FLAGS, async (replicas) => {
-  const [first, second] = (await replicas.create(2)) as Three;
-  for (const replica of replicas.all) replicas.start(replica, ['--voters=1']);
-  await Promise.all(replicas.all.map((replica) => replica.ready()));
-  const voter = await replicas.leader();
-  const learner = voter === first ? second : first;
-  await write(voter, 'old', 5);
-  copyDisk(voter);
-  await write(learner, 'lost', 200);
+scenario(
+  'a learner stops if the only voter is rolled back to a disk snapshot',
+  FLAGS,
+  async (replicas) => {
+    const [first, second] = (await replicas.create(2)) as Three;
+    for (const replica of replicas.all) replicas.start(replica, ['--voters=1']);
+    await Promise.all(replicas.all.map((replica) => replica.ready()));
+    const voter = await replicas.leader();
+    const learner = voter === first ? second : first;
+    await write(voter, 'old', 5);
+    copyDisk(voter);
+    await write(learner, 'lost', 200);
 
-  await rollBack([voter]);
-  replicas.start(voter, ['--voters=1']);
-  await voter.ready();
-  await learner.logs(/rejecting a leader whose log has diverged/);
-  assert.notEqual((await learner.probe('/readyz')).status, 200);
-  await assertDiverged(learner, voter);
+    await rollBack([voter]);
+    replicas.start(voter, ['--voters=1']);
+    await voter.ready();
+    await learner.logs(/rejecting a leader whose log has diverged/);
+    assert.notEqual((await learner.probe('/readyz')).status, 200);
+    await assertDiverged(learner, voter);
 
-  // The runbook's way to keep the data of the learner.
-  await voter.terminate();
-  replicas.start(learner, ['--voters=1', '--force-new-cluster']);
-  await learner.ready();
-  replicas.start(voter, ['--voters=1']);
-  await voter.logs(/set the data aside/);
-  await voter.ready();
-  assert.deepEqual(await contentOf(voter), { old: 5, lost: 200 });
-});
+    // The runbook's way to keep the data of the learner.
+    await voter.terminate();
+    replicas.start(learner, ['--voters=1', '--force-new-cluster']);
+    await learner.ready();
+    replicas.start(voter, ['--voters=1']);
+    await voter.logs(/set the data aside/);
+    await voter.ready();
+    assert.deepEqual(await contentOf(voter), { old: 5, lost: 200 });
+  },
+);
 
 scenario(
-  'a voter that returns to the time when it was alone reports the members that it has forgotten',
+  'a voter that is rolled back to when it was the only member reports the members that it has forgotten',
   FLAGS,
   async (replicas) => {
     const [first] = (await replicas.create(1)) as Three;
@@ -131,7 +135,7 @@ scenario(
 );
 
 scenario(
-  'a snapshot does not overwrite a member whose peers were rolled back, and wrote more since',
+  'a snapshot does not overwrite a member whose peers were rolled back and have written more since',
   FLAGS,
   async (replicas) => {
     const [a, b, kept] = (await replicas.add(3)) as Three;
@@ -164,7 +168,7 @@ scenario(
 );
 
 scenario(
-  'when all machines return to snapshots of different times, the latest one gives a clear error',
+  'when all machines are rolled back to different times, the latest one gives a clear error',
   FLAGS,
   async (replicas) => {
     const [a, b, latest] = (await replicas.add(3)) as Three;
@@ -182,7 +186,7 @@ scenario(
 );
 
 scenario(
-  'a majority that serves does not step aside for a member that knows later incarnations',
+  'a majority that serves does not stop because of a member that knows later incarnations',
   FLAGS,
   async (replicas) => {
     const [a, b, third] = (await replicas.add(3)) as Three;
@@ -205,7 +209,8 @@ scenario(
     });
     leader.resume();
     await assertDiverged(third, a);
-    // A supervisor starts it again, and it still knows a later incarnation than the next one of a.
+    // A supervisor starts it again, and it still knows a later incarnation than the next
+    // incarnation of member a.
     replicas.start(third);
     await third.until('answers', async () => (await third.probe('/livez')).status === 200);
     await restart(replicas, [a]);
@@ -276,7 +281,7 @@ scenario(
 );
 
 scenario(
-  'a majority with authentication ignores a repair by a member that has missed it',
+  'a majority with authentication ignores a repair by a member that missed the enabling of authentication',
   FLAGS,
   async (replicas) => {
     const [a, b, stale] = (await replicas.add(3)) as Three;
@@ -305,27 +310,31 @@ scenario(
   },
 );
 
-scenario('a removed member neither reports health nor repairs', FLAGS, async (replicas, t) => {
-  const [removed, lost, survivor] = (await replicas.add(3)) as Three;
-  const { id } = await removed.status();
-  await removed.terminate();
-  await lost.until('has removed it', async () => {
-    return (await commandAt(lost, `member remove ${id.toString(16)}`)).code === 0;
-  });
-  await write(survivor, 'kept', 5);
+scenario(
+  'a removed member neither reports that it is healthy nor accepts a repair',
+  FLAGS,
+  async (replicas, t) => {
+    const [removed, lost, survivor] = (await replicas.add(3)) as Three;
+    const { id } = await removed.status();
+    await removed.terminate();
+    await lost.until('has removed it', async () => {
+      return (await commandAt(lost, `member remove ${id.toString(16)}`)).code === 0;
+    });
+    await write(survivor, 'kept', 5);
 
-  const staging = await Replicas.prepare(t, FLAGS);
-  const [clone] = (await staging.create(1)) as Three;
-  cpSync(removed.dataDir, clone.dataDir, { recursive: true });
-  staging.start(clone);
-  await clone.logs(/no leader, serving only status/);
-  assert.match((await commandAt(clone, 'status')).stderr, /does not list it/);
+    const staging = await Replicas.prepare(t, FLAGS);
+    const [clone] = (await staging.create(1)) as Three;
+    cpSync(removed.dataDir, clone.dataDir, { recursive: true });
+    staging.start(clone);
+    await clone.logs(/no leader, serving only status/);
+    assert.match((await commandAt(clone, 'status')).stderr, /does not list it/);
 
-  await lost.kill();
-  await survivor.until('has no leader', async () => {
-    return (await commandAt(survivor, 'status')).stdout.includes('without a leader');
-  });
-  replicas.start(removed);
-  await removed.logs(/no majority of the voters answers/);
-  assert.match((await commandAt(removed, 'repair --yes')).stderr, /r3 knows that r1 was removed/);
-});
+    await lost.kill();
+    await survivor.until('has no leader', async () => {
+      return (await commandAt(survivor, 'status')).stdout.includes('without a leader');
+    });
+    replicas.start(removed);
+    await removed.logs(/no majority of the voters answers/);
+    assert.match((await commandAt(removed, 'repair --yes')).stderr, /r3 knows that r1 was removed/);
+  },
+);

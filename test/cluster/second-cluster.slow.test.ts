@@ -1,4 +1,5 @@
-// Ways in which replicas could end up as two clusters, or take the place of running members.
+// Ways in which replicas could end up as two clusters (split brain), or take the place of running
+// members.
 import assert from 'node:assert/strict';
 import { once } from 'node:events';
 import { cpSync, existsSync } from 'node:fs';
@@ -38,7 +39,7 @@ async function reasonOf(replica: Replica, expected: RegExp): Promise<string> {
   return probe.text;
 }
 
-scenario('replicas that have seen a cluster bootstrap no other one', [], async (replicas) => {
+scenario('replicas that have seen a cluster never bootstrap another one', [], async (replicas) => {
   const old = (await replicas.add(3)) as Three;
   await Promise.all([old[1].kill(), old[2].kill()]);
   await old[0].until('has no leader', async () => {

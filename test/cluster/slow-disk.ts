@@ -26,7 +26,7 @@ export async function addWithSlowDisks(replicas: Replicas, count: number): Promi
   return added;
 }
 
-/** Also for the syncs that are in flight. The process goes on, and answers heartbeats. */
+/** Also delays the syncs that are in flight. The process keeps running, and answers heartbeats. */
 export function delaySyncs({ dataDir }: Replica, ms: number): void {
   writeFileSync(`${dataDir}.new`, String(ms));
   renameSync(`${dataDir}.new`, `${dataDir}.delay`);

@@ -137,49 +137,53 @@ test(
   },
 );
 
-test('a change of users holds at once at a member that learns of it late', options, async (t) => {
-  const { cluster, links } = await clusterOverLinks(t);
-  const leader = await cluster.leader();
-  const [follower, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
-  async function post({ clientPort }: MemberProcess, path: string, body: object, token?: string) {
-    const response = await fetch(`http://127.0.0.1:${clientPort}/v3/${path}`, {
-      method: 'POST',
-      body: JSON.stringify(body),
-      headers: token === undefined ? {} : { authorization: token },
-    });
-    return (await response.json()) as { error?: string; token?: string };
-  }
-  async function succeeds(...request: Parameters<typeof post>) {
-    const { error, token } = await post(...request);
-    assert.equal(error, undefined);
-    return token;
-  }
-  async function logIn(name: string) {
-    const token = await succeeds(leader, 'auth/authenticate', { name, password: name });
-    for (const member of cluster.members) await succeeds(member, 'auth/user/list', {}, token);
-    return token;
-  }
-  const addMember = async (token?: string) => {
-    const learner = { peerURLs: ['http://127.0.0.1:1'], isLearner: true };
-    return (await post(leader, 'cluster/member/add', learner, token)).error ?? 'added';
-  };
-  for (const name of ['root', 'alice', 'bob']) {
-    await succeeds(leader, 'auth/user/add', { name, password: name });
-    await succeeds(leader, 'auth/user/grant', { user: name, role: 'root' });
-  }
-  for (const link of links.values()) link.delayMs = 100;
+test(
+  'a change of users takes effect immediately, even at a member that learns of it late',
+  options,
+  async (t) => {
+    const { cluster, links } = await clusterOverLinks(t);
+    const leader = await cluster.leader();
+    const [follower, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
+    async function post({ clientPort }: MemberProcess, path: string, body: object, token?: string) {
+      const response = await fetch(`http://127.0.0.1:${clientPort}/v3/${path}`, {
+        method: 'POST',
+        body: JSON.stringify(body),
+        headers: token === undefined ? {} : { authorization: token },
+      });
+      return (await response.json()) as { error?: string; token?: string };
+    }
+    async function succeeds(...request: Parameters<typeof post>) {
+      const { error, token } = await post(...request);
+      assert.equal(error, undefined);
+      return token;
+    }
+    async function logIn(name: string) {
+      const token = await succeeds(leader, 'auth/authenticate', { name, password: name });
+      for (const member of cluster.members) await succeeds(member, 'auth/user/list', {}, token);
+      return token;
+    }
+    const addMember = async (token?: string) => {
+      const learner = { peerURLs: ['http://127.0.0.1:1'], isLearner: true };
+      return (await post(leader, 'cluster/member/add', learner, token)).error ?? 'added';
+    };
+    for (const name of ['root', 'alice', 'bob']) {
+      await succeeds(leader, 'auth/user/add', { name, password: name });
+      await succeeds(leader, 'auth/user/grant', { user: name, role: 'root' });
+    }
+    for (const link of links.values()) link.delayMs = 100;
 
-  await succeeds(follower, 'auth/enable', {});
-  assert.match(await addMember(), /user name is empty/);
+    await succeeds(follower, 'auth/enable', {});
+    assert.match(await addMember(), /user name is empty/);
 
-  const [root, alice, bob] = await Promise.all(['root', 'alice', 'bob'].map(logIn));
-  await succeeds(follower, 'auth/user/revoke', { name: 'alice', role: 'root' }, root);
-  assert.match(await addMember(alice), /permission denied/);
+    const [root, alice, bob] = await Promise.all(['root', 'alice', 'bob'].map(logIn));
+    await succeeds(follower, 'auth/user/revoke', { name: 'alice', role: 'root' }, root);
+    assert.match(await addMember(alice), /permission denied/);
 
-  (links.get(leader.name) as Link).delayMs = 0;
-  (links.get(follower.name) as Link).delayMs = 0;
-  (links.get(other.name) as Link).delayMs = 500;
-  await succeeds(leader, 'auth/user/changepw', { name: 'bob', password: 'new' }, root);
-  const { error = 'read' } = await post(other, 'kv/range', { key: 'a2V5' }, bob);
-  assert.match(error, /auth store is old|invalid auth token/);
-});
+    (links.get(leader.name) as Link).delayMs = 0;
+    (links.get(follower.name) as Link).delayMs = 0;
+    (links.get(other.name) as Link).delayMs = 500;
+    await succeeds(leader, 'auth/user/changepw', { name: 'bob', password: 'new' }, root);
+    const { error = 'read' } = await post(other, 'kv/range', { key: 'a2V5' }, bob);
+    assert.match(error, /auth store is old|invalid auth token/);
+  },
+);

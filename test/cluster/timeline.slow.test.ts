@@ -133,7 +133,7 @@ test('two members that have lost their data never mix with the third', options, 
   }
 });
 
-test('a longer --initial-cluster does not make a second cluster', options, async (t) => {
+test('a longer --initial-cluster does not cause split brain', options, async (t) => {
   const cluster = await prepare(t);
   const [first, ...added] = cluster.members as Three;
   const alone = [`--initial-cluster=m1=${flagOf(first, '--listen-peer-urls')}`];

@@ -70,7 +70,7 @@ export const isOutage = (error: unknown) =>
 
 export const mayBeApplied = (error: unknown) => (error as ClientError).maybeApplied;
 
-/** A lock, or a term in office. */
+/** A lock, or the leadership of an election. */
 interface Owned {
   readonly token: number;
   throwIfLost(): void;

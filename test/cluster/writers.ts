@@ -9,7 +9,7 @@ import { call, type Cluster, ignoreOutage, type MemberProcess } from './harness.
 import { isOutage, mayBeApplied, Workload } from './workloads.js';
 
 /**
- * Without a response, a client continues at the next member after this long. The outcome of the
+ * Without a response, a client continues at the next member after this time. The outcome of the
  * write is unknown then.
  */
 const WRITE_TIMEOUT_MS = 3_000;
@@ -41,7 +41,7 @@ export class Writers {
   /** Keys whose put may have been applied. */
   readonly sent = new Set<string>();
   readonly #workloads: readonly Workload[];
-  /** They end with their members. */
+  /** Each connection ends when its member stops. */
   readonly #connections = new Map<MemberProcess, GrpcConnection>();
   /** The highest revision of an acknowledged write. */
   #revision = 0n;
@@ -83,8 +83,8 @@ export class Writers {
     };
     return new Workload('linearizable reads', async () => {
       assert.deepEqual(stale, []);
-      // A paused member answers later. Nobody waits for it, so that it has many reads in its socket
-      // when it resumes.
+      // A paused member answers later. The test does not wait for it, so that it has many reads in
+      // its socket when it resumes.
       for (const member of this.cluster.members) void read(member, this.#revision);
     });
   }

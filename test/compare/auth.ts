@@ -18,7 +18,7 @@ const user = fc.constantFrom('root', 'ann', 'ann', 'bob', 'cyd', '');
 const role = fc.constantFrom('root', 'r', 'r', 's', 't', '');
 const password = any.mostly<string>('x', fc.constant('y'));
 /**
- * No two begin with the same key, because etcd confuses such permissions of a role
+ * No two ranges begin with the same key, because etcd confuses such permissions of a role
  * (docs/reference/differences-from-etcd.md).
  */
 const permitted = fc.constantFrom(
@@ -39,7 +39,7 @@ function hasOnlyProperRanges(request: unknown): boolean {
 }
 
 /**
- * Of an invalid request with an invalid token, the sides report different errors
+ * For an invalid request with an invalid token, etcd and raftkv report different errors
  * (docs/reference/differences-from-etcd.md).
  */
 const passes =

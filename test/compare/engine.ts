@@ -55,10 +55,10 @@ export interface Subject {
   /** The default number of sequences, and the most steps in one. */
   readonly sequences: number;
   readonly length: number;
-  /** If the subject needs a certain size of the cluster. */
+  /** Set if the subject needs a certain cluster size. */
   readonly members?: number;
   readonly flags?: readonly string[];
-  /** If the subject needs one kind of cluster. */
+  /** Set if the subject needs one kind of cluster. */
   readonly bootstrap?: Bootstrap;
   /** Runs before the first step. */
   readonly prepare?: Step['run'];

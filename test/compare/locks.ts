@@ -28,7 +28,7 @@ function queueOf(...ends: Contender['end'][]) {
 
 /**
  * Lets all contenders enter the queue, and then ends one after the other. A response is compared
- * when it is due.
+ * when it is expected to arrive.
  */
 async function contend<Request, Response>(
   side: Side,

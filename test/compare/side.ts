@@ -111,7 +111,7 @@ export class Side {
     }
   }
 
-  /** @param content what counts of the messages. @returns the first response */
+  /** @param content the part of the messages that is compared. @returns the first response */
   recordCall<Request, Response>(
     call: Call<Request, Response>,
     content: unknown = [...call.received],

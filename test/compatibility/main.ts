@@ -37,7 +37,7 @@ import { formatRecorded, schemaLines } from './wire.js';
 
 /** The fixtures contain these URLs and members dial them later, so no other test may use them. */
 const peerUrlOf = (name: string): string => `http://127.0.0.1:938${name.slice(1)}`;
-/** They belong to a process, and not to the data. */
+/** These files belong to a process, and not to the data. */
 const NOT_COPIED = [LOCK_NAME, 'LOCK', 'LOG', 'LOG.old'];
 
 assert.equal(

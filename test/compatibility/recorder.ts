@@ -59,7 +59,7 @@ export function recordedMessages(names: ReadonlyMap<bigint, string>): Recorded[]
   // The last heartbeat says that the last entry is committed.
   const changes = toReplay.filter((one) => one === toReplay.at(-1) || !isHeartbeat(one));
   const others = [...inStreams, ...calls].filter((one) => !isReplayed(one));
-  // Of each kind the longest, which has the most fields.
+  // The longest message of each kind, because it has the most fields.
   const byLength = others.toSorted((a, b) => a.bytes.length - b.bytes.length);
   const all = [...changes, ...new Map(byLength.map((one) => [one.kinds[0], one])).values()];
   requireAll(allCommandKinds(), changes);

@@ -15,7 +15,7 @@ import { decodeMessage, receivedArgs } from '../../src/transport/messages.js';
 
 const { MemberChange, MemberChange_Kind } = commands;
 
-/** The methods of raftkv's own packages. Those of etcd do not change. */
+/** The methods of raftkv's own packages. The methods of etcd do not change. */
 const OWN_METHODS = [...METHODS.values()].filter(({ service }) => service.startsWith('raftkv.'));
 
 /** A line of messages.txt. */
@@ -41,7 +41,9 @@ export function parseRecorded(line: string): Recorded {
   return { receiver, kinds: kinds.split(','), bytes: Buffer.from(base64, 'base64') };
 }
 
-/** The kind of a PeerMessage, such as `callPeer.hash`, and those of the commands in its entries. */
+/**
+ * The kind of a PeerMessage, such as `callPeer.hash`, and the kinds of the commands in its entries.
+ */
 export function kindsOf(bytes: Buffer): string[] {
   const { request, response } = decodeMessage(bytes);
   const content = request ?? response;

@@ -59,7 +59,7 @@ test('parses the JWT options like etcd', async () => {
   });
   const plan = planOf('jwt,sign-method=ES512,pub-key=a.pub,ttl=');
   assert.deepEqual([plan.publicKey, plan.privateKey, plan.ttlMs], ['a.pub', null, 300_000]);
-  // etcd warns of what it does not know, and goes on.
+  // etcd warns about unknown options, and continues.
   const args = ['--auth-token=jwt,sign-method=HS256,priv-key=s,mode=fast'];
   const { config, warnings } = await loadConfig({ args, environment: {}, stderrIsTerminal: false });
   assert.equal(config.authToken.kind, 'jwt');
@@ -88,7 +88,7 @@ test('reports invalid token options in one line', () => {
   }
 });
 
-test('accepts keys of each kind, also only a public key, and one in a certificate', () => {
+test('accepts keys of each kind, including a public key alone and a key in a certificate', () => {
   assert.ok(keysOf(`jwt,sign-method=RS256,pub-key=${rsa.open},priv-key=${rsa.secret}`).signing);
   assert.ok(keysOf(`jwt,sign-method=PS512,priv-key=${rsa.secret}`).signing);
   assert.equal(keysOf(`jwt,sign-method=PS256,pub-key=${rsa.open}`).signing, null);

@@ -81,7 +81,7 @@ test('flags override the environment, which overrides the file, which overrides 
   ]);
 });
 
-test('warns about unknown environment variables, except those of Kubernetes, images and the client', async () => {
+test('warns about unknown environment variables, except the variables of Kubernetes, images and the client', async () => {
   const { warnings } = await load([], {
     RAFTKV_SERVICE_HOST: '10.0.0.1',
     RAFTKV_PORT_2379_TCP_ADDR: '10.0.0.1',
@@ -118,7 +118,7 @@ test('feature gates set the options that raftkv has for them', async () => {
   );
 });
 
-test('reads YAML and JSON files, and those of etcd', async () => {
+test('reads YAML and JSON files, including etcd configuration files', async () => {
   const { config } = await loadFile(
     '{"name": "a", "listen-client-urls": ["http://h:1", "http://[::1]:1"], "listen-peer-urls": "http://h1:1", ' +
       '"initial-cluster": {"a": "http://h1:1", "b": "http://h2:1"}, "pre-vote": false}',

@@ -45,7 +45,7 @@ test('builds the initial cluster from SRV records and finds the local member by 
   );
   const { members, clusterId, memberId } = requireBootstrap(config);
   assert.equal(members.length, 3);
-  // Another member comes to the same ids.
+  // Another member computes the same ids.
   const other = await discovered(
     ['--name=n3', '--initial-advertise-peer-urls=http://h3:2380'],
     resolver,

@@ -9,7 +9,7 @@ import {
 test('computes member ids from peer URLs and token like etcd 3.4.23', () => {
   assert.equal(deriveMemberId(['http://127.0.0.1:24380'], 'etcd-cluster'), 13049071153751544597n);
   assert.equal(deriveClusterId([13049071153751544597n]), 6001611773266757492n);
-  // What every etcd with default flags has had for years.
+  // The ids that etcd has had for years with its default flags.
   assert.equal(
     deriveMemberId(['http://localhost:2380'], 'etcd-cluster').toString(16),
     '8e9e05c52164694d',

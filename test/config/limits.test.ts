@@ -43,7 +43,7 @@ test('accepts the values of etcd for --max-request-bytes, and warns about large 
   }
 });
 
-test('the largest write fits into one message between members, also together with others', () => {
+test('the largest write fits into one message between members, even in a batch with other writes', () => {
   const payload = encodeCommand(CommandKind.put, 1, 1, Buffer.alloc(MOST_REQUEST_BYTES));
   const before = encodeCommand(
     CommandKind.put,
@@ -86,7 +86,7 @@ const { config: defaults } = await loadConfig({
   stderrIsTerminal: false,
 });
 
-test('no deployment kills a member before its own time for a stop is over', () => {
+test('no deployment kills a member before its graceful shutdown period is over', () => {
   const stopMs = defaults.shutdownGraceMs + STOP_MARGIN_MS;
   for (const [path, label] of [
     ['docker-compose.yml', 'stop_grace_period: '],
@@ -102,7 +102,7 @@ test('no deployment kills a member before its own time for a stop is over', () =
   assert.ok(numbersIn(helpers, 'marginSeconds := ').every((s) => s * 1000 > STOP_MARGIN_MS));
 });
 
-test('Docker waits longer for the health check than that waits for the member', () => {
+test('Docker waits longer for the health check than the health check waits for the member', () => {
   const [ownSeconds = 0] = numbersIn('src/cli/healthcheck.ts', 'TIMEOUT_SECONDS = ');
   const limits = [
     ...numbersIn('Dockerfile', ' --timeout='),
@@ -128,7 +128,7 @@ test('the volumes of the chart have room for the default quota', () => {
   assert.ok(bytesOf(backups.size) > (backups.retention + 1) * DEFAULT_QUOTA_BYTES);
 });
 
-test('the defaults of the options are those that the simulator and the unit tests use', () => {
+test('the defaults of the options are the values that the simulator and the unit tests use', () => {
   const { heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries } =
     defaults;
   const raft = { heartbeatIntervalMs, electionTimeoutMs, snapshotCount, snapshotCatchupEntries };

@@ -20,8 +20,8 @@ const TLS = '--cert-file=/c --key-file=/k';
 const PEER_TLS = '--peer-cert-file=/c --peer-key-file=/k';
 
 /**
- * Options that the configuration has elsewhere than under their own name: flags, and what the first
- * of them sets.
+ * Options that the configuration stores under another name. Each row has flags, and what the first
+ * flag sets.
  */
 const resolved: readonly (readonly [
   flags: string,
@@ -126,7 +126,7 @@ const resolved: readonly (readonly [
   ['--watch-progress-notify-interval=1ms', (config) => config.watchProgressNotifyIntervalMs, 100],
 ];
 
-test('options that the configuration has under another name arrive there', async () => {
+test('options that the configuration stores under another name have the right values', async () => {
   for (const [flags, at, expected] of resolved) {
     const [first = '', ...others] = flags.split(' ');
     assert.deepEqual(at((await load(first, ...others)).config), expected, flags);

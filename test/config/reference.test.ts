@@ -22,7 +22,7 @@ Names with \`experimental-\` in front mean the same. The log contains a line for
 
 ${unsupportedReference()}`;
 
-// `npm run rewrite` makes the two anew.
+// `npm run rewrite` regenerates both files.
 if (process.env['npm_lifecycle_event'] === 'rewrite') {
   const [introduction = ''] = read('README.md').split(TABLE_HEADING);
   writeFileSync(join(folder, 'README.md'), introduction + TABLE_HEADING + tables);

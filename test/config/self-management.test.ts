@@ -39,7 +39,7 @@ test('with --join, name and peer URL are derived, and the data directory stays',
   ]);
 });
 
-test('--join refuses a peer port at which strangers could join', async () => {
+test('--join refuses a peer port at which unauthenticated clients could join', async () => {
   for (const flags of ['--voters=3', `${SECRET} --peer-secret-optional`, TLS, '--peer-auto-tls']) {
     await assert.rejects(load(`--join=peers:2380 ${flags}`), /anybody who reaches .* could join/);
   }

@@ -165,7 +165,7 @@ test('finds and changes a key with the keyboard alone', options, async () => {
 });
 
 test(
-  'shows both versions when somebody else has changed the key, and overwrites nothing',
+  'shows both versions when another client has changed the key, and overwrites nothing',
   options,
   async () => {
     await client.put('/config/limit', 'one');
@@ -365,20 +365,24 @@ test(
   },
 );
 
-test('shows a member that was killed, and reports when its own member was', options, async () => {
-  const [serving, other] = cluster.members as readonly [MemberProcess, MemberProcess];
-  await open('');
-  await page.getByText('tolerates 1 failure').waitFor();
-  await other.kill();
-  await page.getByRole('article', { name: other.name }).getByText('no response').waitFor();
-  await page.getByText('tolerates no more failures').waitFor();
-  other.start();
-  await page.getByText('tolerates 1 failure').waitFor();
-  await serving.kill();
-  await page.getByRole('status').getByText('This member does not respond.').waitFor();
-  serving.start();
-  await page.getByText('tolerates 1 failure').waitFor();
-});
+test(
+  'shows a member that was killed, and reports when the member that serves it was killed',
+  options,
+  async () => {
+    const [serving, other] = cluster.members as readonly [MemberProcess, MemberProcess];
+    await open('');
+    await page.getByText('tolerates 1 failure').waitFor();
+    await other.kill();
+    await page.getByRole('article', { name: other.name }).getByText('no response').waitFor();
+    await page.getByText('tolerates no more failures').waitFor();
+    other.start();
+    await page.getByText('tolerates 1 failure').waitFor();
+    await serving.kill();
+    await page.getByRole('status').getByText('This member does not respond.').waitFor();
+    serving.start();
+    await page.getByText('tolerates 1 failure').waitFor();
+  },
+);
 
 test('reports an automatic restore until the alarm is disarmed', options, async (t) => {
   const restored = await Cluster.prepare({ program: 'raftkv', members: 1 });
@@ -397,29 +401,33 @@ test('reports an automatic restore until the alarm is disarmed', options, async 
   await page.getByRole('status').getByText('Healthy').waitFor();
 });
 
-test('agrees with status and the metrics that a full disk degrades it', options, async (t) => {
-  const small = await Cluster.prepare({ program: 'raftkv', members: 3, electionTimeoutMs });
-  const [full, asked] = small.members as readonly [MemberProcess, MemberProcess];
-  const disk = SmallDisk.mount(full.dataDir);
-  t.after(async () => {
-    disk?.unmount();
-    await small.destroy();
-  });
-  if (disk === null) return t.skip('may not mount a file system');
-  for (const member of small.members) member.start();
-  await small.ready();
-  disk.fillUp(100 * 2 ** 20);
-  const status = () => raftkv(['status', `--endpoints=127.0.0.1:${asked.clientPort}`]);
-  await until('status reports it', async () =>
-    /degraded.*disk almost/s.test((await status()).stdout),
-  );
-  await page.goto(urlOf(asked, ''));
-  await until('the console reports it', async () =>
-    /^Degraded.*m1: disk almost full/s.test(await page.locator('main').innerText()),
-  );
-  const metrics = await fetch(`http://127.0.0.1:${full.clientPort}/metrics`);
-  assert.match(await metrics.text(), /^raftkv_finding{code="DISK_LOW",severity="error"} 1$/m);
-});
+test(
+  'agrees with status and the metrics that a full disk degrades the cluster',
+  options,
+  async (t) => {
+    const small = await Cluster.prepare({ program: 'raftkv', members: 3, electionTimeoutMs });
+    const [full, asked] = small.members as readonly [MemberProcess, MemberProcess];
+    const disk = SmallDisk.mount(full.dataDir);
+    t.after(async () => {
+      disk?.unmount();
+      await small.destroy();
+    });
+    if (disk === null) return t.skip('may not mount a file system');
+    for (const member of small.members) member.start();
+    await small.ready();
+    disk.fillUp(100 * 2 ** 20);
+    const status = () => raftkv(['status', `--endpoints=127.0.0.1:${asked.clientPort}`]);
+    await until('status reports it', async () =>
+      /degraded.*disk almost/s.test((await status()).stdout),
+    );
+    await page.goto(urlOf(asked, ''));
+    await until('the console reports it', async () =>
+      /^Degraded.*m1: disk almost full/s.test(await page.locator('main').innerText()),
+    );
+    const metrics = await fetch(`http://127.0.0.1:${full.clientPort}/metrics`);
+    assert.match(await metrics.text(), /^raftkv_finding{code="DISK_LOW",severity="error"} 1$/m);
+  },
+);
 
 test('shows a member that has diverged until the alarm is disarmed', options, async () => {
   const [serving] = cluster.members as readonly [MemberProcess];
@@ -436,7 +444,7 @@ test('shows a member that has diverged until the alarm is disarmed', options, as
   await page.getByRole('status').getByText('Healthy').waitFor();
 });
 
-test('without a majority, offers nothing that needs one', options, async () => {
+test('without a majority, offers no action that needs a majority', options, async () => {
   const [serving, ...others] = cluster.members as readonly [MemberProcess, ...MemberProcess[]];
   for (const other of others) await other.kill();
   try {
@@ -509,7 +517,7 @@ test(
     await page.getByRole('button', { name: 'Save' }).click();
     await page.getByRole('alert').getByText('Permission denied').waitFor();
 
-    // The token is gone with the page.
+    // The token is discarded with the page.
     await open('users');
     await logIn('root', 'secret');
     await page.getByRole('textbox', { name: 'use the key' }).fill('/config/motd');

@@ -282,7 +282,7 @@ test('every value has a format, and a text of limited size in each format', () =
   assert.equal(detectFormat('a: &x 1\nb: *x\n'), 'YAML');
 });
 
-test('a summary shows the start of a value, also if it ends within a character', () => {
+test('a summary shows the start of a value, even if it ends within a character', () => {
   assert.equal(summarize('short'), 'short');
   assert.equal(summarize('\0\xff'), '00 ff');
   assert.equal(summarize(encodeText(`a${'€'.repeat(1_000)}`)), `a${'€'.repeat(199)} …`);

@@ -12,7 +12,7 @@ import { WATCHES } from './watches.js';
 interface Fixture {
   readonly coordinator: Scene['join'];
   client(): Scene['raw'];
-  /** With simulated time: lets it pass until `work` is settled. */
+  /** With simulated time, advances the time until `work` is settled. */
   readonly run?: (work: Promise<unknown>) => Promise<unknown>;
   readonly until?: Scene['until'];
   dispose(): Promise<void>;

@@ -22,7 +22,7 @@ export const KEYS: Cases = {
     assert.equal((await coordinator.delete({ prefix: name })).deleted, 0);
   },
 
-  async 'errors are told apart by their code and reason'({ coordinator, raw, name }) {
+  async 'errors can be distinguished by their code and reason'({ coordinator, raw, name }) {
     const lease = await coordinator.lease(60_000);
     await raw.leaseRevoke(lease.leaseId);
     const lost = { code: 'COORDINATION_LEASE_LOST', maybeApplied: false };

@@ -61,7 +61,10 @@ export const NAMES: Cases = {
     await raw.leaseRevoke(lease);
   },
 
-  async 'a read-write lock is not the locks read and write below it'({ coordinator, name }) {
+  async 'a read-write lock is independent of locks named read and write below it'({
+    coordinator,
+    name,
+  }) {
     const file = coordinator.readWriteLock(name);
     const lockBoth = () =>
       Promise.all(['read', 'write'].map((last) => coordinator.lock(`${name}/${last}`, AT_ONCE)));
@@ -75,7 +78,11 @@ export const NAMES: Cases = {
     }
   },
 
-  async 'other keys neither lead nor are items of a queue'({ coordinator, raw, name }) {
+  async 'other keys count neither as election candidates nor as queue items'({
+    coordinator,
+    raw,
+    name,
+  }) {
     await raw.txn({ success: Array.from({ length: 20 }, (_, at) => opPut(`${name}/${at}`, 'x')) });
     const seen = new Collected(coordinator.leader(name));
     assert.equal(await seen.at(0), undefined);

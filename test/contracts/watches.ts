@@ -9,7 +9,7 @@ function short(event: WatchEvent<string>): string {
   return event.type === 'delete' ? `-${event.key}` : event.type;
 }
 
-/** Of a cluster under test. */
+/** The maximum size of a cluster under test. */
 const MEMBERS_AT_MOST = 3;
 
 /** Watches and mirrors. */

@@ -6,7 +6,7 @@ import { testCluster } from '../../src/testing/index.js';
 import { settle } from '../manual-clock.js';
 import { world } from './support.js';
 
-/* What the compiler does not see: callers in JavaScript. `as never` stands for them. */
+/* Mistakes of JavaScript callers, which the compiler cannot catch. `as never` simulates them. */
 
 const UNKNOWN = { ttl: 5 } as never;
 const work = () => assert.fail('the work has run');

@@ -37,7 +37,7 @@ async function replicas(stopMs: (item: string) => number = () => 0) {
   return { ...here, owners, counts, start, run };
 }
 
-test('only the items of the replica that comes or goes move, with one lease each', async () => {
+test('only the items of the replica that joins or leaves move, with one lease each', async () => {
   const { cluster, counts, start, run } = await replicas();
   const items = itemsUpTo(200);
   const all = [];
@@ -73,7 +73,7 @@ test('an item moves only after its work has ended, with a greater token', async 
   assert.ok((owners.get('y')?.token ?? 0) > (before?.token ?? Infinity));
 });
 
-test('close() hands each item on when its own work has ended', async () => {
+test('close() hands each item over when its own work has ended', async () => {
   const { cluster, start, run } = await replicas((item) => (item === 't0' ? 3_000 : 0));
   const first = start(itemsUpTo(4));
   await run(500);
@@ -140,7 +140,7 @@ test('the lease is renewed while the work of many items begins', async () => {
   assert.deepEqual([signals.length, signals.some(({ aborted }) => aborted)], [12, false]);
 });
 
-test('work that throws runs again after a pause, and work that returns does not', async () => {
+test('work that throws runs again after a backoff, and work that returns does not', async () => {
   const { clock, join } = await world();
   const events: string[] = [];
   const work = ({ item }: AssignedItem): void => {
@@ -154,7 +154,7 @@ test('work that throws runs again after a pause, and work that returns does not'
   assert.deepEqual(events.slice(3), ['x']);
 });
 
-test('data do not disturb an item, and a key in its reserved place is reported', async () => {
+test('other keys do not disturb an item, and a key in its reserved range is reported', async () => {
   const { clock, cluster, start } = await replicas();
   await cluster.client.put('a/@items/x', 'data');
   await cluster.client.put('a/@raftkv/assign/items/y', 'data');

@@ -22,7 +22,7 @@ const ways: Record<string, (coordinator: Coordinator, work: Work) => Promise<unk
 };
 
 for (const [name, exclusively] of Object.entries(ways)) {
-  test(`close() aborts the work of ${name}, and hands the lock on when it has ended`, async () => {
+  test(`close() aborts the work of ${name}, and hands the lock over when the work has ended`, async () => {
     const { clock, cluster, join } = await world();
     // Longer than the TTL, so the lease must be renewed meanwhile.
     const { coordinator } = join({ closeGraceMs: 60_000 });
@@ -45,7 +45,7 @@ for (const [name, exclusively] of Object.entries(ways)) {
   });
 }
 
-test('close() releases a lock after the grace time, with a warning that names it', async () => {
+test('close() releases a lock after the grace period, with a warning that names it', async () => {
   const { clock, join, log } = await world();
   const { coordinator } = join();
   await coordinator.lock('job');
@@ -61,7 +61,7 @@ test('close() releases a lock after the grace time, with a warning that names it
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 
-test('close() does not wait for a lock that is lost, nor without a client', async () => {
+test('close() does not wait for a lock that is lost, or when its client is closed', async () => {
   const { cluster, join } = await world();
   const [one, other] = [join(), join()];
   const lost = await one.coordinator.lock('a');

@@ -117,7 +117,7 @@ test('a transaction that has written says so if it cannot decode what it has rea
   assert.equal(await cluster.valueOf('n'), '1');
 });
 
-test('a schema as the codec stands for json(schema), although it has encode and decode', async () => {
+test('a schema that is passed as the codec is treated as json(schema), even if it has encode and decode', async () => {
   const { cluster, join } = await world();
   const { coordinator } = join();
   const dates = holds<Date>()(coordinator.namespace('', { codec: z.coerce.date() }));

@@ -8,7 +8,7 @@ import type { Coordinator } from '../../src/coordination/index.js';
 import { Cluster, isInstalled } from '../cluster/harness.js';
 import { until } from '../until.js';
 
-/* etcdctl and coordinators in one line, for one lock and in one election. */
+/* etcdctl and coordinators wait in the same queue, for one lock and in one election. */
 
 const isThere = spawnSync('etcdctl', ['version']).status === 0;
 const skip = !isThere

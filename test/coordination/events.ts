@@ -1,4 +1,4 @@
-/* Plays the table "What each event does to each recipe" of docs/reference/coordination.md. */
+/* Tests the table "What each event does to each recipe" of docs/reference/coordination.md. */
 import { isDeepStrictEqual } from 'node:util';
 import { ClientError, type Coordinator, type Schedule } from '../../src/client.js';
 import { onAnyAbort } from '../../src/lib/on-abort.js';
@@ -20,7 +20,7 @@ export const BEGUN: Row = {
   watch: 'synced',
 };
 
-/** After `finish()` and a write, if the event has had no effect. */
+/** The outcome after `finish()` and a write, if the event has had no effect. */
 export const UNDISTURBED: Row = {
   withLock: 'runs, resolves',
   lead: 'runs',

@@ -19,7 +19,7 @@ type Fate = 'done' | 'noLeader' | 'lost' | 'stuck' | 'refused';
 
 const BROKEN = new ChannelError(Status.UNAVAILABLE, 'the connection broke');
 
-/** Records the requests on a channel, and makes them fail. Watches have no fate. */
+/** Records the requests on a channel, and makes them fail. `Fate` does not apply to watches. */
 export class FaultyChannel implements Channel {
   readonly endpoint = 'faulty';
   readonly isConnected = true;

@@ -58,7 +58,7 @@ test('a new job runs the ticks that pass before the cluster answers it', async (
   }
 });
 
-test('a job whose keys are deleted does not begin at its first tick again', async () => {
+test('a job whose keys are deleted does not restart from its first tick', async () => {
   const { clock, cluster, done, start } = await replicas();
   start();
   await clock.run(3.5 * MINUTE_MS);
@@ -149,7 +149,7 @@ test('a run that hangs is reported, times out, and runs again', async () => {
   assert.throws(() => hanging?.throwIfLost(), { code: 'COORDINATION_TIMEOUT' });
 });
 
-test('failures have growing pauses, and a fix catches up in order', async () => {
+test('failures are retried with increasing backoff, and after a fix the job catches up in order', async () => {
   const { clock, log, done, start, takes } = await replicas();
   const times: number[] = [];
   const broken = [0, 1, 2].map(() => start(() => (times.push(clock.now()), fail())));
@@ -258,7 +258,7 @@ for (const skewMs of [24 * HOUR_MS, -24 * HOUR_MS]) {
   });
 }
 
-test('a job that a lone replica has run ahead is reported, and begins anew without its cursor', async () => {
+test('a job that a single replica has run ahead of time is reported, and starts over without its cursor', async () => {
   const { clock, cluster, log, done, start } = await replicas();
   const { job } = start(undefined, { skewMs: HOUR_MS });
   await clock.run(5_000);
@@ -328,7 +328,7 @@ test('replicas that outlive a restore without a raised revision do not repeat ti
   assert.equal((await job.status()).failed.length, 12);
 });
 
-test('a job tells the revision after a restore from that of a busy cluster', async (t) => {
+test('a job distinguishes a revision that a restore has raised from the revision of a busy cluster', async (t) => {
   const outcomes = [
     { revisionsPerSecond: 25_000, expected: [minutes(1, 12), []] },
     { revisionsPerSecond: 100_000, expected: [[], ['COORDINATION_GAVE_UP']] },
@@ -369,7 +369,7 @@ test('without a logger, a failure is a warning with the tick and the stack', asy
   assert.match(String(warn.mock.calls[0]?.arguments[0]), warning);
 });
 
-test('close() waits for the work, and data and other names do not disturb a job', async () => {
+test('close() waits for the work, and other keys and names do not disturb a job', async () => {
   const { clock, cluster, done, start } = await replicas();
   await cluster.client.put(`j/${minute(1).toISOString()}`, 'data');
   await cluster.client.put('j/@raftkv/job/active/ticks/1', '');
@@ -473,7 +473,7 @@ test('the end of abandoned work is logged', async () => {
   assert.deepEqual(messages, ['down', undefined]);
 });
 
-test('a backoffMs above the limit of the doubling is not shortened', async () => {
+test('a backoffMs above the maximum backoff is not shortened', async () => {
   const { clock, begun, start } = await replicas({ backoffMs: 12 * MINUTE_MS });
   start(fail);
   await clock.run(12 * MINUTE_MS);
@@ -506,7 +506,7 @@ test('retry() rejects a time that is neither on the schedule nor a failed tick',
   assert.deepEqual(begun, [1, 2, 2, 1]);
 });
 
-test('a tick that becomes due while a single host waits after a restore runs', async (t) => {
+test('runs a tick that becomes due while a single host waits after a restore', async (t) => {
   const { clock, cluster, log, done, start, outage } = await replicas();
   await outage(120 * MINUTE_MS - 7_000);
   await cluster.restore(t, 1_000_000_000);

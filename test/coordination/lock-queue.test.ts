@@ -41,7 +41,7 @@ test('a new waiter watches the previous key without a read, and reads after each
     queue.map(({ isOwner }) => isOwner),
     [true, false, false],
   );
-  // A repeated call finds its key, also behind newer ones.
+  // A repeated call finds its key, even behind newer ones.
   assert.equal((await enqueue(store, rule, 3n, '')).isOwner, true);
   assert.equal((await enqueue(store, rule, 1n, '')).isOwner, false);
 

@@ -195,7 +195,7 @@ test('a wait ends when the application closes the client', async () => {
   await assert.rejects(coordinator.get('k'), { code: 'COORDINATION_CLOSED' });
 });
 
-test('close() without a grace time releases locks and rejects waiting calls', async () => {
+test('close() without a grace period releases locks and rejects waiting calls', async () => {
   const { cluster, join } = await world();
   const { coordinator } = join({ closeGraceMs: 0 });
   const lock = await coordinator.lock('jobs');

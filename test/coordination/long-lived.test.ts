@@ -5,7 +5,10 @@ import type { LeaderTerm } from '../../src/coordination/recipes/election.js';
 import { settle } from '../manual-clock.js';
 import { codeOf, watched, world } from './support.js';
 
-/* What goes on until it is ended: elections, registrations, mirrors. On a clock moved by hand. */
+/*
+ * Recipes that run until they are stopped: elections, registrations and mirrors. The tests advance
+ * the clock manually.
+ */
 
 test('waits for the work of a lost term before the next campaign', async () => {
   const here = await world();

@@ -6,7 +6,7 @@ import { codeOf, never, watched, world } from './support.js';
 
 const HOUR_MS = 3_600_000;
 
-test('the others wait for work that takes longer than the TTL, at most for waitMs', async () => {
+test('other clients wait for work that takes longer than the TTL, at most for waitMs', async () => {
   const { clock, cluster, join } = await world();
   const first = watched(join().coordinator.once('k', () => clock.sleep(30_000).then(() => 42)));
   await settle();

@@ -4,8 +4,7 @@ import { Cluster, isInstalled, type Program } from '../cluster/harness.js';
 import { contract } from '../contracts/contract.js';
 
 /*
- * Coordinators over the network: with real etcd, which says what is right, and with our own
- * daemons.
+ * Coordinators over the network: with real etcd, which is the reference, and with our own daemons.
  */
 
 function overTheNetwork(program: Program, members: number): void {

@@ -71,7 +71,7 @@ const CLUSTER_EVENTS: Record<string, [(cluster: TestCluster, one: Replica) => Pr
         replica.finish();
         await cluster.advance(12_000);
         assert.deepEqual(late.row, refused('NO_SPACE'));
-        // The record of `once` needs space, and that of a tick does not.
+        // The record of `once` needs space, but the record of a tick does not.
         const job = 'runs 1, reports NO_SPACE';
         assert.deepEqual(replica.row, { ...BEGUN, withLock: 'runs, resolves', job });
         await setAlarm(cluster, AlarmAction.deactivate);
@@ -193,7 +193,7 @@ test('work that hangs is abandoned after its lease is lost', async () => {
   await cluster.advance(15_000);
   cluster.heal();
   await cluster.advance(20_000);
-  // The leader, the tick and the item run again. The callers of the others still wait.
+  // The leader, the tick and the item run again. The callers of the other recipes still wait.
   assert.deepEqual([runs, replica.row.withLock, replica.row.once], [5 + 3, 'runs', 'runs']);
   const stuck = log.with('work still runs after its signal has fired');
   const subjects = stuck.map((line) => Object.keys(line)[1]).sort();

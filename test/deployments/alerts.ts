@@ -1,5 +1,5 @@
 // The alert rules and the dashboard in a real Prometheus, which scrapes three real members. The
-// tests trouble one cluster, one after the other.
+// tests inject faults into one cluster, one after the other.
 import assert from 'node:assert/strict';
 import { spawn } from 'node:child_process';
 import { randomBytes } from 'node:crypto';
@@ -164,8 +164,8 @@ describe('real faults', () => {
       member.pause();
       await sleep(500);
       member.resume();
-      // On a busy machine, a fixed time would be too short for a scrape: the member would be down.
-      // Not `/metrics`, which reports each delay of the event loop only once.
+      // On a busy machine, a fixed time would be too short for a scrape, and the member would count
+      // as down. Not `/metrics`, which reports each delay of the event loop only once.
       await member.probe('/livez');
     };
     await firesWhile(throttle, 'RaftkvEventLoopLate', 'RaftkvSlowPeer');
@@ -227,7 +227,7 @@ describe('real faults', () => {
     await shell(`mount --options remount,rw ${backups}`);
   });
 
-  fault('an authority ends in three days', async () => {
+  fault('a certificate authority expires in three days', async () => {
     const until = Date.now() + 3 * DAY_MS;
     const old = authority.issue('old', { commonName: 'old-ca', isAuthority: true, until });
     authority.write('ca.crt', authority.pem + readFileSync(old.cert, 'utf8'));

@@ -75,7 +75,7 @@ describe('with storage', () => {
   });
 
   release.change(
-    'two lost volumes of three: nothing is served until an operator decides',
+    'after two of three volumes are lost, nothing is served until an operator decides',
     async (increments) => {
       // The leader has all acknowledged increments.
       const leader = leaderIn(await release.settled());
@@ -177,7 +177,7 @@ describe('with TLS and backups', () => {
     },
   );
 
-  test('a cluster that loses all data volumes returns from its backups', () =>
+  test('a cluster that loses all data volumes is restored from its backups', () =>
     assertReturnsFromBackup(release.exec, async () => {
       await release.loseVolumes(0, 1, 2);
       await eventually(async () =>

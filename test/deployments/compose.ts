@@ -90,7 +90,7 @@ describe('docker-compose.yml', () => {
     await eventually(members);
   });
 
-  test('a cluster that loses all data volumes returns from its backups', () =>
+  test('a cluster that loses all data volumes is restored from its backups', () =>
     assertReturnsFromBackup(exec, async () => {
       await compose('down');
       await Promise.all(MEMBERS.map(removeVolume));

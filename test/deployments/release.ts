@@ -69,7 +69,7 @@ export class Release {
   }
 
   /**
-   * Waits until so many pods are up to date and ready, and are the only members.
+   * Waits until this many pods are up to date and ready, and are the only members.
    *
    * @param mayHaveFailed matches the names of the pods whose containers may have failed
    */

@@ -50,7 +50,7 @@ const listBackups = async () => (await s3.listObjectsV2({ Bucket, Prefix })).Con
 
 const flags = [`--backup-dir=${BACKUPS}`, '--backup-interval=3s', '--backup-retention=3'];
 
-scenario('a cluster returns from S3 after it has lost all disks', flags, async (replicas) => {
+scenario('a cluster is restored from S3 after it has lost all disks', flags, async (replicas) => {
   let store = await startStore();
   // Such a bucket rejects an upload without a checksum.
   await s3.createBucket({ Bucket, ObjectLockEnabledForBucket: true });
@@ -66,7 +66,7 @@ scenario('a cluster returns from S3 after it has lost all disks', flags, async (
   for (const key of keys) await put(first, key, 'v'.repeat(MIB));
   await first.until('prunes', () => prunings(...all) > 0);
 
-  // Another member goes on when the one that writes the backups is gone.
+  // Another member takes over when the one that writes the backups is gone.
   const writer = all.find((one) => prunings(one) > 0) as Replica;
   const others = all.filter((one) => one !== writer) as [Replica, Replica];
   await loseVolume(writer);

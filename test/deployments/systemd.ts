@@ -80,7 +80,7 @@ describe('the systemd unit', () => {
 
   after(() => Promise.all([admin.kill(), onServers((machine) => machine.kill())]));
 
-  test('systemd-analyze has no objection', async () => {
+  test('systemd-analyze reports no problem', async () => {
     assert.equal(await h1.sh('systemd-analyze verify raftkv.service 2>&1'), '');
   });
 
@@ -143,13 +143,13 @@ END
   );
 
   testChange(
-    'an interval for backups without a place for them is not tried again',
+    'an interval for backups without a destination causes no restart loop',
     `sed -i /^backup-dir/d ${CONFIG}`,
     () => assertStaysDown(2, /no backups are written without/),
   );
 
   testChange(
-    'a file that is too large for a credential is not tried again',
+    'a file that is too large for a credential causes no restart loop',
     'head --bytes=2M /dev/zero > /etc/raftkv/large',
     () => assertStaysDown(243, /CREDENTIALS/),
   );

@@ -40,7 +40,7 @@ const containerOf = (pod: Pod) => pod.spec.containers[0];
 const selectorOf = (pod: Pod) => ({ matchLabels: pod.metadata.labels });
 const defaults = await parts();
 
-test('helm lint has no objection', async () => {
+test('helm lint reports no problem', async () => {
   await shell(`helm lint --strict config/helm; helm lint --strict config/helm -f ${OTHER_VALUES}`);
 });
 
@@ -97,7 +97,7 @@ test('the updater has only the secrets that it checks', async () => {
   assert.deepEqual(usedBy(updater), ['tls', 'peerSecret']);
 });
 
-test('nobody reaches the updater, and it reaches no port for clients or peers', () => {
+test('the updater accepts no connections, and cannot reach the client or peer ports', () => {
   const { spec } = defaults.all.findLast(({ kind }) => kind === 'NetworkPolicy') ?? {};
   assert.deepEqual(spec?.podSelector, selectorOf(defaults.updater));
   assert.deepEqual([spec.policyTypes, spec.ingress], [['Ingress', 'Egress'], undefined]);
@@ -105,7 +105,7 @@ test('nobody reaches the updater, and it reaches no port for clients or peers', 
   assert.deepEqual(ports, [2381, 53, 53, 443, 6443, 8443, 16443]);
 });
 
-test('an updater cannot act on another image or other options than it has checked', async () => {
+test('an updater cannot act on an image or options other than those it has checked', async () => {
   const checksums = new Set();
   for (const flags of ['', '--set image.tag=other', '--set options.log-level=debug']) {
     const { find, updater } = await parts(flags);

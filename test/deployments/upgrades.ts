@@ -63,7 +63,7 @@ function testDeploys(namespace: string, deploy: typeof upgrade): Release {
   });
 
   release.change(
-    'while a node is down, no other pod stops, and then the upgrade goes on',
+    'while a node is down, no other pod stops, and then the upgrade continues',
     async () => {
       const others = release.pods.slice(1);
       await release.pod(0).failNode(async () => {
@@ -150,7 +150,7 @@ describe('helm template and kubectl apply', () => {
 describe('without storage', () => {
   const release = Release.inSuite('temporary', (release) => release.set('storage.enabled=false'));
 
-  test('an upgrade leaves the last copy of the data alone', async () => {
+  test('an upgrade does not touch the last copy of the data', async () => {
     await release.settled();
     const survivor = release.pod(2);
     await survivor.exec('raftkv put kept yes');
@@ -207,7 +207,7 @@ describe('twice within another chart', () => {
     assert.match(await exec('cat /proc/1/cmdline'), /^from-the-chart/);
   });
 
-  test('backups are encrypted, and a command in a pod goes back to one', async () => {
+  test('backups are encrypted, and a command in a pod restores one', async () => {
     const [backup] = (await eventually(() => exec('ls /backups/*.age'))).split('\n');
     assert.equal(await exec(`head --bytes=21 ${backup}`), 'age-encryption.org/v1');
     await exec('raftkv put later yes');

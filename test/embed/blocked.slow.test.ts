@@ -16,7 +16,7 @@ afterEach(cleanUp);
 /** Longer than the longest election timeout. */
 const ELECTION_MS = 2_500;
 
-test('blocked applications do not hurt their cluster', async (t) => {
+test('blocked applications do not disrupt their cluster', async (t) => {
   const initialCluster = await plan(3);
   const all = Object.keys(initialCluster).map((name) => ({
     name,
@@ -48,7 +48,7 @@ test('blocked applications do not hurt their cluster', async (t) => {
   await assertNoElection();
   t.diagnostic(`blocked leader: the longest write took ${longestMs.toFixed(0)} ms`);
 
-  // Two of three are blocked: they lose their locks, and the third keeps an older one.
+  // Two of three applications are blocked. They lose their locks, and the third keeps an older one.
   await healthy.ask('lock', 'kept', 5_000);
   const lostToken = await leader.ask('lock', 'lost', 5_000);
   unblock = [await leader.block(), await follower.block()];
@@ -58,7 +58,8 @@ test('blocked applications do not hurt their cluster', async (t) => {
   assert.equal(await leader.ask('holds', 'lost'), false);
   await assertNoElection();
 
-  // All are blocked again and again. An election would start the TTL of a dead holder anew.
+  // All applications are blocked repeatedly. An election would restart the TTL of a dead lock
+  // holder.
   const holder = new Application(all[0] ?? assert.fail());
   await holder.ask('lock', 'orphan', 10_000);
   for (const replica of replicas) await replica.ask('blockEvery', 8_000, 2_000);

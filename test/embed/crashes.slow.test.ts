@@ -1,4 +1,4 @@
-// What becomes of the files of replicas without dataDir.
+// What happens to the files of replicas without dataDir.
 import assert from 'node:assert/strict';
 import { existsSync, readdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -43,7 +43,7 @@ async function read(node: EmbeddedNode): Promise<string | undefined> {
   return (await node.coordinator().get('key', { timeoutMs: 60_000 }))?.value;
 }
 
-test('replicas go on with their files after crashes, and delete them when they have left', async () => {
+test('replicas reuse their files after crashes, and delete them when they have left', async () => {
   const all = await threeReplicas();
   const [first, second, third] = (await startApplications(all)) as Three<Application>;
   await first.ask('put', 'key', 'value');
@@ -77,7 +77,7 @@ test('replicas that close together, or without a majority, continue their cluste
   assert.equal(await read(alone), 'value');
 });
 
-test('old files give way to a cluster that was bootstrapped without them', async () => {
+test('old files are set aside in favor of a cluster that was bootstrapped without them', async () => {
   const urls = [await freeUrl(), await freeUrl(), await freeUrl()] as const;
   const [voter, learner] = [replicaAt(urls[0], [urls[0]], 1), replicaAt(urls[1], [urls[0]], 1)];
   const [oldVoter] = await startApplications([voter]);
@@ -87,7 +87,7 @@ test('old files give way to a cluster that was bootstrapped without them', async
 
   const fresh = await start(replicaAt(urls[2], [urls[2]], 1));
   await fresh.coordinator().put('key', 'new', { timeoutMs: 60_000 });
-  // The learner finds no leader of its own. The only voter would need nobody to lead.
+  // The learner finds no leader of its own. The only voter could lead without any other member.
   assert.equal(await read(await start(replicaAt(urls[1], urls, 1))), 'new');
   const former = await start(replicaAt(urls[0], urls, 1));
   assert.deepEqual([former.clusterId, await read(former)], [fresh.clusterId, 'new']);

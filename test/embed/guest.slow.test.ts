@@ -1,4 +1,4 @@
-// A member among the habits of its machine and its application.
+// How an embedded member copes with the behavior of its machine and its application.
 import assert from 'node:assert/strict';
 import { execFile } from 'node:child_process';
 import { chmodSync, chownSync, mkdirSync, readdirSync, readFileSync, rmSync } from 'node:fs';
@@ -60,19 +60,23 @@ const SQUATTERS = {
 
 for (const [name, squat] of Object.entries(SQUATTERS)) {
   const need = needs(name.endsWith('another user') ? 'root' : 'modes');
-  test(`a replica without dataDir avoids ${name}, also when that is gone`, need, async () => {
-    const TMPDIR = folder();
-    const squatted = join(TMPDIR, `raftkv-${process.geteuid?.()}`);
-    const options = { cluster: { discover: await freeUrl(), voters: 1 } };
-    squat(squatted);
-    await application(options, { TMPDIR }, 'process.exit();');
-    assert.deepEqual(readdirSync(squatted), []);
-    rmSync(squatted, { recursive: true });
-    applyFsGroup(TMPDIR);
-    const before = readdirSync(TMPDIR);
-    await application(options, { TMPDIR });
-    assert.deepEqual(readdirSync(TMPDIR), before);
-  });
+  test(
+    `a replica without dataDir avoids ${name}, even after that directory is gone`,
+    need,
+    async () => {
+      const TMPDIR = folder();
+      const squatted = join(TMPDIR, `raftkv-${process.geteuid?.()}`);
+      const options = { cluster: { discover: await freeUrl(), voters: 1 } };
+      squat(squatted);
+      await application(options, { TMPDIR }, 'process.exit();');
+      assert.deepEqual(readdirSync(squatted), []);
+      rmSync(squatted, { recursive: true });
+      applyFsGroup(TMPDIR);
+      const before = readdirSync(TMPDIR);
+      await application(options, { TMPDIR });
+      assert.deepEqual(readdirSync(TMPDIR), before);
+    },
+  );
 }
 
 test('modules of NODE_OPTIONS are loaded once, except for the resolver of Yarn', async () => {
@@ -106,6 +110,6 @@ test('the documented way to start a child hides the databases', needs('/proc'), 
     for (const [program, ...args] of [list, ['bash', '-c', CLOSE_FILES, 'bash', ...list]]) {
       console.log(execFileSync(program, args).includes(${JSON.stringify(dataDir)}));
     }`;
-  // If the first becomes false, LevelDB has learned to close its files: change the page.
+  // If the first result becomes false, LevelDB now closes its files, and the page must be updated.
   assert.equal(await application({ name: 'n1', dataDir }, {}, work), 'true\nfalse\n');
 });

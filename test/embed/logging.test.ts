@@ -41,7 +41,7 @@ test('log lines keep their bindings and errors, and survive values that cannot b
   );
 });
 
-test('without a logger, errors and important warnings are emitted once, and routine is not', (t) => {
+test('without a logger, errors and important warnings are emitted once, and routine messages are not', (t) => {
   const emitted: unknown[] = [];
   t.mock.method(process, 'emitWarning', (text: string) => emitted.push(text));
   const logger = warningLogger().child({ component: 'member' });

@@ -13,22 +13,26 @@ afterEach(cleanUp);
 
 const pipeOf = (file: Buffer) => `\\\\.\\pipe\\raftkv-${file.toString('hex', 0, 16)}`;
 
-test('a member tells nothing to a stranger who knows its pipe', needs('named pipes'), async () => {
-  const dataDir = folder();
-  await start({ dataDir });
-  const stranger = connect({ path: pipeOf(readFileSync(memberSocket(dataDir))) });
-  atEnd(() => stranger.destroy());
-  stranger.write(randomBytes(16));
-  assert.equal(
-    await Promise.race([once(stranger, 'data'), once(stranger, 'close')]).then(
-      () => stranger.bytesRead,
-    ),
-    0,
-  );
-});
+test(
+  'a member reveals nothing to an unauthenticated client that knows its pipe',
+  needs('named pipes'),
+  async () => {
+    const dataDir = folder();
+    await start({ dataDir });
+    const stranger = connect({ path: pipeOf(readFileSync(memberSocket(dataDir))) });
+    atEnd(() => stranger.destroy());
+    stranger.write(randomBytes(16));
+    assert.equal(
+      await Promise.race([once(stranger, 'data'), once(stranger, 'close')]).then(
+        () => stranger.bytesRead,
+      ),
+      0,
+    );
+  },
+);
 
 test(
-  'a node ignores a stranger who has the pipe of a dead member',
+  'a node ignores an unauthenticated process that has taken the pipe of a dead member',
   needs('named pipes'),
   async () => {
     const dataDir = folder();

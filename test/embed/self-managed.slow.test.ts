@@ -66,7 +66,7 @@ test('the workers of a machine share one member, whose files outlast them', asyn
   assert.ok(revision > formerRevision + 1 && revision < 10 ** 14, `revision ${revision}`);
 });
 
-test('no member starts in a temporary directory that others can enter, also at a takeover', async () => {
+test('no member starts in a temporary directory that others can enter, even during a takeover', async () => {
   const options = { cluster: { discover: await freeUrl(), voters: 1 } };
   const host = new Application(options);
   await host.ask('ready');

@@ -80,7 +80,7 @@ test('requests and responses of all sizes arrive unchanged, and too large ones a
   );
 });
 
-test('little waits for a node that does not read, and it gets the latest state later', async () => {
+test('little data is queued for a node that does not read, and it gets the latest state later', async () => {
   let sent = 0;
   const flood: StreamHandler = (stream, context) => {
     const send = (): void => {
@@ -121,7 +121,7 @@ test('cancels the calls of a node that cancels them or disconnects', async () =>
   assert.deepEqual(cancelled, ['second', 'first', 'stream']);
 });
 
-test('a node is no successor if its request to stop overtakes the end of its connection', async () => {
+test('a node does not count as a successor if it announces its stop just before its connection ends', async () => {
   const { nodeSocket, memberSocket } = await socketPair();
   const nodes = new NodeServer({}, { name: 'n1', maxRequestBytes: MIB }, silentLogger);
   atEnd(() => nodes.close());
@@ -160,7 +160,7 @@ test('each process is a connection of the memory budget, and only the largest is
   await until('all is released', () => budget.bytes === 0 && cancelled === 2);
 });
 
-test('the calls of a process take turns, and its end too', async (t) => {
+test('the calls of a process take turns, and so does the cleanup when it ends', async (t) => {
   const time = stopTime(t);
   let handled = 0;
   const work = (): void => {

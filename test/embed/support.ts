@@ -20,7 +20,7 @@ export async function cleanUp(): Promise<void> {
   for (const cleanup of cleanups.splice(0).reverse()) await cleanup();
 }
 
-/** An empty folder that goes away with the tests. */
+/** An empty folder that is removed after the tests. */
 export function folder(): string {
   const path = mkdtempSync(join(TMPDIR, 'raftkv-embed-'));
   atEnd(() => rmSync(path, { recursive: true, force: true }));
@@ -40,8 +40,8 @@ export async function freeUrl(): Promise<string> {
 }
 
 /**
- * Starts a node that is closed with the tests at the latest. Quick elections, and a data directory
- * of its own.
+ * Starts a node that is closed with the tests at the latest. It has short election timeouts and its
+ * own data directory.
  */
 export async function start(options: Partial<NodeOptions> = {}): Promise<EmbeddedNode> {
   const quick = { heartbeatIntervalMs: 50, electionTimeoutMs: 500, logger: silentLogger };
@@ -50,14 +50,14 @@ export async function start(options: Partial<NodeOptions> = {}): Promise<Embedde
   return node;
 }
 
-/** The names and peer URLs of a cluster that is to be. */
+/** The names and peer URLs of a cluster that has not started yet. */
 export async function plan(members: number): Promise<Record<string, string>> {
   const cluster: Record<string, string> = {};
   for (let number = 1; number <= members; number++) cluster[`n${number}`] = await freeUrl();
   return cluster;
 }
 
-/** A whole cluster in this process, ready. */
+/** Starts a whole cluster in this process, and waits until it is ready. */
 export async function startCluster(
   members: number,
   options: Partial<NodeOptions> = {},

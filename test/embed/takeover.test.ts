@@ -12,7 +12,7 @@ import { atEnd, cleanUp, freeUrl, useNewTmpdir } from './support.js';
 
 afterEach(cleanUp);
 
-test('a node that takes the member over from a dead one keeps the temporary data', async () => {
+test('a node that takes over the member from a dead node keeps the temporary data', async () => {
   useNewTmpdir();
   const cluster = { discover: await freeUrl(), voters: 1 };
   const options = { cluster, heartbeatIntervalMs: 50, electionTimeoutMs: 500 };

@@ -19,7 +19,7 @@ test('SIGHUP reopens the log file, and does not end a member', options, async (t
   assert.match(readFileSync(log, 'utf8'), /member stopped/);
 });
 
-// So it is after the hangup of a terminal.
+// This is the situation after a terminal hangs up.
 test('a member outlives SIGHUP while its standard error cannot be written', options, async (t) => {
   if (!existsSync('/dev/full')) return t.skip('needs /dev/full');
   const cluster = await Cluster.prepare({ program: 'raftkv', members: 1 });

@@ -99,7 +99,7 @@ function likelyPayload(random: SeededRandom): Buffer {
   return random.chance(0.5) ? bytes : encodeCommand(random.below(64) as CommandKind, 1, 1, bytes);
 }
 
-/** Never concerns the member itself, which stops when it is removed. */
+/** Never affects the member itself, which stops when it is removed. */
 function likelyChange(random: SeededRandom): ChangeOfOne {
   const id = random.pick([0n, 2n, 7n, 7n, 8n]);
   const peerURLs = random.pick([[], [''], [`http://h${id}:1`]]);
@@ -142,7 +142,9 @@ const OF_OTHERS: RpcName[] = [
   'callPeer',
 ];
 
-/** A request of HOSTILE whose term and indexes are close to those of its receiver. */
+/**
+ * A request of HOSTILE whose term and indexes are close to the term and indexes of its receiver.
+ */
 export function likelyRequest(
   random: SeededRandom,
   { term: theirs, role, log, commitIndex }: RaftStatus,

@@ -22,9 +22,9 @@ const ENDS: number[] = [
   Status.FAILED_PRECONDITION,
   Status.PERMISSION_DENIED,
 ];
-/** What a member logs as an error when a peer lies in a well-formed message. */
+/** What a member logs as an error when a peer sends false data in a well-formed message. */
 const LIES = /^ignored a command|has lost (log )?entries|has diverged|found data inconsistency/;
-/** The one lie that stops a member: its only leader keeps contradicting its log. */
+/** The only false data that stop a member: its only leader keeps contradicting its log. */
 const DIVERGED = /has diverged from the log of member/;
 
 /**
@@ -86,7 +86,8 @@ export class PeersTarget {
     };
     if (random.chance(0.9)) await peer.introduce(random.chance(0.5));
     if (!member.isLeader) {
-      // A follower forwards these requests of clients. Their outcome depends on the lies.
+      // A follower forwards these requests of clients. Their outcome depends on the false data of
+      // the peer.
       void Promise.allSettled([
         put(member, 'k'),
         member.linearizableRead(),
@@ -103,7 +104,7 @@ export class PeersTarget {
       const response = peer.ask(name, args).then((received) => {
         if (received && received.case !== 'failure') this.replies.add(name);
       });
-      // A membership change may wait for long.
+      // A membership change may wait for a long time.
       if (name !== 'forwardRequest' && random.chance(0.7)) await response;
     }
     peer.send(Buffer.of(0xff));

@@ -303,7 +303,7 @@ test('close ends all calls, also those that wait for the connection', async () =
   assert.equal(signals[0]?.aborted, true);
 });
 
-test('pauses after a failed attempt to connect', async (t) => {
+test('backs off after a failed attempt to connect', async (t) => {
   stopTime(t);
   let attempts = 0;
   const client = clientOf(async () => {

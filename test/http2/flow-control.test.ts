@@ -152,7 +152,7 @@ test('send returns false when the client is slow, and onDrain follows when it ha
   assert.deepEqual([status, body.length], [14, (sent + 1) * (64 * 1024 + 5)]);
 });
 
-test('lets the client send as much as it has received', async () => {
+test('sends window updates for as much data as it has received', async () => {
   const client = await dial();
   client.send(opening, openCall(1, STREAM));
   for (let i = 0; i < 100; i++) client.send(frame(DATA, 0, 1, message(Buffer.alloc(16_379))));

@@ -66,7 +66,7 @@ const beginning = (stream: number, bytes: number): Buffer =>
     ),
   ]);
 
-test('rejects the newest incomplete request of the largest connection, and its other calls go on', async (t) => {
+test('rejects the newest incomplete request of the largest connection, and its other calls continue', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 112 * KIB });
   const { dial } = await serveTest({ budget });
@@ -209,7 +209,7 @@ test('a client with too many unread replies is evicted, but not one with a singl
   assert.equal((await patient.outcome(3)).status, 0);
 });
 
-/** A read that waits for room, as those of a member do. */
+/** A read that waits for room in the budget, as the reads of a member do. */
 const read: UnaryHandler = (request, { budget }, reply) => {
   const size = Number(request);
   const run = (): void =>
@@ -435,7 +435,7 @@ test('stream ids that collide in a Map take no more time than others', () =>
     },
   ));
 
-test('the end of a connection with many calls takes turns, and so do their deadlines', async (t) => {
+test('the calls of a closed connection are ended over several turns, and so are calls whose deadlines pass', async (t) => {
   const clock = stopTime(t);
   for (const isLate of [false, true]) {
     let [opened, cancelled] = [0, 0];
@@ -504,7 +504,7 @@ test('the messages of one frame take turns, and later frames wait for them', asy
   near.destroy();
 });
 
-test('a user with many connections does not evict one who holds more on a single one', async (t) => {
+test('a user with many connections does not evict a user who holds more on a single connection', async (t) => {
   stopTime(t);
   const budget = new MemoryBudget({ limitBytes: 4 * MIB, isAuthEnabled: () => true });
   const { interceptors } = intercepting();
@@ -583,7 +583,7 @@ test('permits pings at the configured interval with an open call, and every two 
   assert.throws(() => idle.onPing(1083 * MINUTE_MS, false, false), { message: 'too_many_pings' });
 });
 
-test('permits pings after data was sent, and else ends the connection with the text that gRPC clients recognize', async () => {
+test('permits pings after data was sent, and otherwise ends the connection with the text that gRPC clients recognize', async () => {
   const { dial, seen } = await serveTest({ keepaliveMinTimeMs: MINUTE_MS });
   const client = await dial();
   const pongs = () =>

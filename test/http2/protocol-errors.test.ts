@@ -178,7 +178,7 @@ const withTrailers = (block: Buffer): Buffer =>
     frame(HEADERS, END_HEADERS | END_STREAM, 1, block),
   ]);
 
-/** Frames on stream 1, and the error with which that stream is reset. Stream 3 goes on. */
+/** Frames on stream 1, and the error with which that stream is reset. Stream 3 continues. */
 const streamErrors: [string, Buffer | Buffer[], number][] = [
   [
     'WINDOW_UPDATE by nothing',
@@ -236,7 +236,7 @@ const streamErrors: [string, Buffer | Buffer[], number][] = [
 ];
 
 for (const [name, said, code] of streamErrors) {
-  test(`${name} resets the stream with ${code}, and other streams go on`, async () => {
+  test(`${name} resets the stream with ${code}, and other streams continue`, async () => {
     const client = await dial();
     client.send(opening, ...[said].flat(), callOf(3, ECHO, 'other'));
     const { reset, http } = await client.outcome(1);

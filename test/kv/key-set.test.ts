@@ -10,7 +10,7 @@ const anyRange = fc.record({
   rangeEnd: fc.constantFrom('', '\0', ...KEYS),
 });
 
-test('covers a range exactly if it covers each of its keys', () => {
+test('covers a range if and only if it covers each of its keys', () => {
   const holds = ({ key, rangeEnd }: KeyRange, probe: string) => {
     const end = endOf(key, rangeEnd);
     return probe >= key && (end === null || probe < end);

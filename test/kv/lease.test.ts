@@ -61,7 +61,7 @@ const emptyRange = {
 };
 
 suite('leases in the state machine', () => {
-  test('a checkpoint counts only in its term, for its grant, and below the TTL', async () => {
+  test('a checkpoint applies only in its term, to its grant, and if it is below the TTL', async () => {
     const driver = await Driver.start();
     const member = { id: 1n, name: '', peerURLs: [], clientURLs: [], isLearner: false };
     driver.machine.bootstrapMembers([member]);

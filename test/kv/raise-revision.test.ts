@@ -6,7 +6,7 @@ import { silentLogger } from '../../src/lib/logger.js';
 const NOW = Date.UTC(2027, 0, 1);
 const raised = (known: number, nowMs: number) => raisedRevision(known, nowMs, silentLogger);
 
-test('a raised revision is above all that a busy cluster has used since the last one', () => {
+test('a raised revision is above every revision that a busy cluster has used since the previous raise', () => {
   const first = raised(0, NOW);
   const lastUsed = first + 60 * 99_999;
   for (const known of [0, 5, first]) assert.ok(raised(known, NOW + 60_000) > lastUsed);

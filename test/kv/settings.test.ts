@@ -50,7 +50,7 @@ test('applies the entry that raises the version as 0.2.0 does, which stops only 
   assert.equal(start(1, { zone: 'a', votersOption: 1 }), 1);
 });
 
-test('adopts the option of all members, or else the present number of voters', () => {
+test('adopts the --voters value that all members agree on, or else the current number of voters', () => {
   assert.equal(running(3, 3, 3, 3).table.settings.voters, 3);
   assert.equal(running(1, 3).table.settings.voters, 3);
   assert.equal(running(3, 1, 3, 3).table.settings.voters, 3);
@@ -69,7 +69,7 @@ test('does not wait for a learner that has stopped', () => {
   assert.equal(table.settings.voters, 1);
 });
 
-test('keeps the number of a command when the members restart with their old option', () => {
+test('keeps the number that a command has set when the members restart with their old option', () => {
   const { table, restart } = running(3, 3, 3, 3);
   table.setVoterCount(5);
   assert.deepEqual(restart(3, 3, 3), [5, 5, 5]);

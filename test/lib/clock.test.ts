@@ -37,7 +37,7 @@ test('a sleep longer than the limit of timers lasts its full time', async (t) =>
   await slept;
 });
 
-/** It stands still between two looks of a test. */
+/** A clock that advances only when the test sets it. */
 class StandingClock extends TickClock {
   nowMs = 1_000;
 
@@ -75,7 +75,7 @@ test('an aborted sleep of a TickClock leaves no timer', async () => {
   assert.equal(timers(), 0);
 });
 
-/** The machine's clocks, moved by hand. */
+/** The machine's clocks, advanced manually. */
 function machine(t: TestContext) {
   const times = { monotonicMs: 5_000, wallMs: 1_700_000_000_000, uptimeMs: 90_000 };
   t.mock.method(performance, 'now', () => times.monotonicMs);
@@ -90,7 +90,7 @@ test('BootClock includes the time of a suspension', { skip: !isLinux }, (t) => {
   const times = machine(t);
   const clock = new BootClock();
   const before = clock.now();
-  // The system moves all clocks on but the monotonic one.
+  // The system advances all clocks except the monotonic clock.
   times.wallMs += 60_000;
   times.uptimeMs += 60_000;
   assert.equal(clock.now() - before, 60_000);

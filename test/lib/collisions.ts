@@ -9,7 +9,7 @@ const BUCKET_BITS = 14n;
 /** The inverses of the steps of a hash function on integers of `bits` bits. */
 function inverses(bits: number) {
   return {
-    /** Of `x * factor`, by Newton's method. */
+    /** The inverse of `x * factor`, by Newton's method. */
     product: (y: bigint, factor: bigint): bigint => {
       let inverse = factor;
       for (let round = 0; round < 5; round++) {
@@ -17,7 +17,7 @@ function inverses(bits: number) {
       }
       return BigInt.asUintN(bits, y * inverse);
     },
-    /** Of `x ^ (x >> shift)`. */
+    /** The inverse of `x ^ (x >> shift)`. */
     shift: (y: bigint, shift: bigint): bigint => {
       let x = 0n;
       for (let part = y; part > 0n; part >>= shift) x ^= part;

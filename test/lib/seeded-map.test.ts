@@ -4,7 +4,7 @@ import fc from 'fast-check';
 import { MAX_HASHED_LENGTH, SeededMap, StringSet } from '../../src/lib/seeded-map.js';
 import { bufferBytes, collectGarbage, heapBytes } from '../api/heap.js';
 
-test('iterates in the order of insertion, also over changes that happen meanwhile', () => {
+test('iterates in insertion order, even if it changes during the iteration', () => {
   const map = new SeededMap<number, string[]>();
   for (const key of [3, 1, 2]) map.set(key, [`v${key}`]);
   const seen: number[] = [];

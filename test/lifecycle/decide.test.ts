@@ -8,7 +8,7 @@ import { decideStatic } from '../../src/lifecycle/static-rules.js';
 import { type SurveyAnswer, NO_ANSWER } from '../../src/lifecycle/survey.js';
 import { ClusterDescription } from '../../src/rpc/generated/raftkv.raft.js';
 
-/** The URL of a process is a letter, and its id the place of that in the alphabet. */
+/** The URL of a process is a letter, and its id is the position of that letter in the alphabet. */
 const idOf = (url: string): bigint => BigInt(url.charCodeAt(0) - 96);
 const recordOf = (url: string) => ({ id: idOf(url), name: '', peerURLs: [url] });
 const empty = (url: string): SurveyAnswer => ({ ...NO_ANSWER, ...recordOf(url), url });
@@ -70,7 +70,7 @@ test('a replica does not join a cluster that has a member of 0.2.0', () => {
   assert.equal(decideBeside(SELF_MANAGED, [leaderWith('')]).kind, 'request');
 });
 
-test('a static member waits for silent members only if one of them has had a backup', () => {
+test('a static member waits for unresponsive members only if one of them has had a backup', () => {
   assert.equal(decideBeside(STATIC, []).kind, 'bootstrap');
   assert.match(reasonOf(STATIC, [empty('b')], { hasSeenOffer: true }), /^no answer from c;/);
   const own = { ...empty('a'), restore: OFFER };
@@ -81,7 +81,7 @@ test('a static member waits for silent members only if one of them has had a bac
   );
 });
 
-test('an added member takes its new id, also if a member that lags lists its former one', () => {
+test('an added member takes its new id, even if a lagging member lists its former id', () => {
   const existing = { ...STATIC, state: 'existing' } as const;
   const listing = (id: bigint, name: string) => ({
     members: [{ ...recordOf('a'), id, name }, ...LISTED.slice(1)],

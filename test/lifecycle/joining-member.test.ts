@@ -113,7 +113,7 @@ test('the first three of five replicas bootstrap one cluster together', async ()
   assert.match(replicas.reasonOf('d'), /^cluster \w+ is being bootstrapped by a, b, c;/);
 });
 
-test('replicas wait for a discovered address, however long it is silent', async () => {
+test('replicas wait for a discovered address, no matter how long it does not respond', async () => {
   const replicas = new Replicas();
   replicas.start('abc', 'abcd');
   await replicas.clock.run(60_000);
@@ -149,7 +149,7 @@ test('replicas do not bootstrap a cluster if they are too few, or not allowed to
   assert.match(replicas.reasonOf('e'), /bootstrap is not allowed/);
 });
 
-test('two groups that share a replica bootstrap no cluster until they see the same', async () => {
+test('two groups that share a replica do not bootstrap a cluster until they discover the same replicas', async () => {
   const replicas = new Replicas();
   replicas.start('ab', 'abe');
   replicas.start('cd', 'cde');
@@ -161,7 +161,7 @@ test('two groups that share a replica bootstrap no cluster until they see the sa
   assert.equal(replicas.started, 'abc');
 });
 
-test('a bootstrapper that returns after a crash cannot count on those that have moved on', async () => {
+test('a bootstrapper that returns after a crash cannot count on replicas that have since joined another cluster', async () => {
   const replicas = new Replicas();
   replicas.crashesAtStart = 'a';
   replicas.start('abc', 'abc');
@@ -178,7 +178,7 @@ test('a bootstrapper that returns after a crash cannot count on those that have 
   }
 });
 
-test('a replica joins neither of two clusters, also if only their timelines differ', async () => {
+test('a replica joins neither of two clusters, even if only their timelines differ', async () => {
   const replicas = new Replicas();
   const lead = (url: string, id: bigint, clusterId: bigint, timelineId: bigint) => {
     const timeline = { id: timelineId, origin: 0n, isOpen: false, ancestors: [] };
@@ -198,7 +198,7 @@ test('a replica joins neither of two clusters, also if only their timelines diff
   for (const url of 'yz') assert.match(replicas.reasonOf(url), /belong to different clusters/);
 });
 
-test('replicas that have seen a cluster bootstrap none until one is told that it is lost', async () => {
+test('replicas that have seen a cluster do not bootstrap until an operator declares that cluster lost', async () => {
   const replicas = new Replicas();
   const timeline = { id: 70n, origin: 0n, isOpen: false };
   const cluster = ClusterDescription.decode(ClusterDescription.encode({ clusterId: 7n, timeline }));

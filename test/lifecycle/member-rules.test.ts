@@ -77,12 +77,12 @@ test('only a member without entries gives up when the other initial members have
   assert.equal(await outcome(others), 'stays');
 });
 
-test('an initial member stays while another one may still come', async () => {
+test('an initial member stays while another one may still start', async () => {
   assert.equal(await outcome([empty(2n, 'b'), empty(9n, 'c')], NOTHING_TO_LOSE), 'stays');
   assert.equal(await outcome([empty(9n, 'c')], NOTHING_TO_LOSE), 'stays');
 });
 
-test('a voter that leads another cluster or timeline is gone, although it has its ID', async () => {
+test('a voter that leads another cluster or timeline counts as gone, even though its ID is unchanged', async () => {
   const beside = (fields = {}) => outcome([leader(2n, 'b', fields)], NOTHING_TO_LOSE);
   assert.equal(await beside(), 'stays');
   assert.equal(await beside({ clusterId: 6n }), 'MEMBER_CANNOT_JOIN');
@@ -98,7 +98,7 @@ test('initial members without data give up when the one with the backup has lost
   assert.equal(await outcome([waiting], state), 'stays');
 });
 
-test('a member without a leader believes its removal from any member with a leader', async () => {
+test('a member without a leader accepts the news of its removal from any member that has a leader', async () => {
   const removing = (fields = {}) => [member(8n, 'b', { removedIds: [1n], ...fields })];
   assert.equal(await outcome(removing()), 'MEMBER_REMOVED');
   assert.equal(await outcome(removing({ clusterId: 6n })), 'stays');
@@ -106,7 +106,7 @@ test('a member without a leader believes its removal from any member with a lead
   assert.equal(await outcome(removing(), { own: { ...OWN, leaderId: 3n } }), 'stays');
 });
 
-test('a copy of a data directory gives way to the member that runs in the cluster', async () => {
+test('a copy of a data directory yields to the member that runs in the cluster', async () => {
   assert.equal(await outcome([leader(1n, 'b')]), 'MEMBER_DATA_COPIED');
   assert.equal(await outcome([member(1n, 'b')]), 'stays');
   assert.equal(await outcome([leader(1n, 'b', { clusterId: 6n })]), 'stays');
@@ -114,13 +114,13 @@ test('a copy of a data directory gives way to the member that runs in the cluste
   assert.equal(await outcome([{ ...OWN, leaderId: 2n }]), 'stays');
 });
 
-test('a copy that leads gives way only to the member at the listed URL', async () => {
+test('a copy that leads yields only to the member at the listed URL', async () => {
   const own = { ...OWN, leaderId: 1n, peerURLs: ['z'] };
   assert.equal(await outcome([leader(1n, 'a')], { own }), 'MEMBER_DATA_COPIED');
   assert.equal(await outcome([leader(1n, 'b')], { own }), 'stays');
 });
 
-test('a member at a new address believes only the members that it has discovered', async () => {
+test('a member at a new address trusts only the members that it has discovered', async () => {
   const moved = { own: { ...OWN, peerURLs: ['z'] }, unconfirmedPeers: [2n, 3n] };
   for (const other of [leader(2n, 'b', { removedIds: [1n] }), repaired(2n, 'b')]) {
     assert.notEqual(await outcome([other], moved), 'stays');
@@ -128,7 +128,7 @@ test('a member at a new address believes only the members that it has discovered
   }
 });
 
-test('members that a repair has replaced are a second cluster only with a leader', async () => {
+test('members that a repair has replaced count as split brain only if they have a leader', async () => {
   const secondBeside = async (other: Replica) =>
     ((await decideBeside([other], { own: repaired(1n, 'a') })) as Stay).secondCluster?.url;
   const unrelated = member(2n, 'b', { clusterId: 9n, timeline: { ...TIMELINE, id: 9n } });
@@ -137,7 +137,7 @@ test('members that a repair has replaced are a second cluster only with a leader
   assert.equal(await secondBeside(unrelated), 'b');
 });
 
-test('a member gives way to a repaired cluster, unless that comes from a copy', async () => {
+test('a member yields to a repaired cluster, unless that cluster was repaired from a copy', async () => {
   assert.equal(await outcome([repaired(2n, 'b'), leader(3n, 'c')]), 'MEMBER_REPLACED');
   assert.equal(await outcome([repaired(2n, 'c')]), 'MEMBER_REPLACED');
   assert.equal(await outcome([leader(2n, 'b'), repaired(2n, 'c')]), 'stays');
@@ -146,7 +146,7 @@ test('a member gives way to a repaired cluster, unless that comes from a copy', 
   assert.equal(await outcome([repaired(3n, 'b'), leader(3n, 'c')]), 'stays');
 });
 
-test('a member gives way to a repaired cluster only when that has a leader', async () => {
+test('a member yields to a repaired cluster only when that cluster has a leader', async () => {
   const { cluster, ...successor } = repaired(2n, 'b');
   const leaderless = { ...successor, leaderId: 0n, cluster: { ...cluster, isLeaderless: true } };
   assert.equal(await outcome([leaderless]), 'stays');

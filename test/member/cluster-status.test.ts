@@ -40,7 +40,7 @@ test('describes members that respond, do not respond, and do not know the reques
   assert.equal(described[1]?.status?.compactRevision, -1);
 });
 
-test('describes its own side of a divergence, although the other one has a later log', async (t) => {
+test('describes its own side of a divergence, even if the other side has a later log', async (t) => {
   const { member: other } = await (await memberHome(t, [2n])).start(undefined, { memberId: 2n });
   await until('the other side leads', () => other.isLeader);
   for (let count = 0; count < 10; count++) await put(other, 'key');

@@ -28,7 +28,7 @@ async function restarted(t: TestContext, ids: bigint[]) {
   );
   await first.stop();
   const database = join(home.path, 'kv-0');
-  /** Whether the damage was on record when the failure was reported. A daemon exits then. */
+  /** Whether the damage was already recorded when the failure was reported. A daemon exits then. */
   const failures: { readonly code: unknown; readonly isRecorded: boolean }[] = [];
   const onFailure = (error: Error) =>
     failures.push({

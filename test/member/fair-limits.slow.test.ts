@@ -52,14 +52,14 @@ function putsOf(member: Member, user: string | null, count: number): string[] {
   return outcomes;
 }
 
-test('callers without credentials get a small part of the pending writes', async (t) => {
+test('unauthenticated callers get a small part of the pending writes', async (t) => {
   const { member } = await (await memberHome(t, [1n, 2n, 3n])).start();
   const refused = putsOf(member, null, 40);
   await until('most of the limit stays free', () => refused.length > 0);
   assert.equal(refused[0], 'MEMBER_TOO_MANY_REQUESTS');
 });
 
-test('the writes of one user do not fill the log of the leader for another', async (t) => {
+test('the writes of one user leave room in the log of the leader for another user', async (t) => {
   const limits = { maxUncommittedBytes: 1024 * 1024, maxLogBytes: 1024 * 1024 };
   const { member } = await startLeader(t, { raft: { ...defaultRaftOptions, ...limits } });
   const [bob, alice] = [putsOf(member, 'bob', 40), putsOf(member, 'alice', 1)];

@@ -16,7 +16,7 @@ test('the cluster survives a crash of its leader in the middle of a hand-over', 
   await sim.put(await sim.electAny(), 'key', 'value');
 });
 
-test('takeovers that never happen do not cost the majority', async () => {
+test('the cluster keeps its majority if announced takeovers never happen', async () => {
   const deployment = await Deployment.start(TEMPORARY);
   const [leader, follower, remaining] = deployment.voters as [Host, Host, Host];
   await deployment.stop([leader, follower], 0, true);
@@ -47,7 +47,7 @@ test('the last voter with a temporary directory waits for a slow learner', async
   await sim.put(learner, 'key', 'value');
 });
 
-test('when twelve of fifteen replicas stop at once, the votes move first, and once', async () => {
+test('when twelve of fifteen replicas stop at once, the voters change first, and only once', async () => {
   const deployment = await Deployment.start(PERSISTENT, 15, 1, {
     disk: { writeMs: 0.1, syncMs: 40 },
   });

@@ -86,7 +86,7 @@ test('a leader that has been suspended does not report a failure of the others',
   assert.ok(((await sim.finish('the next check', health))?.tolerance ?? -1) >= 0);
 });
 
-test('an idle cluster writes only when it is asked, and probes share an entry', async () => {
+test('an idle cluster writes only when it is probed, and probes share an entry', async () => {
   const { sim, hosts, get } = await idleCluster();
   const { log } = sim.member(hosts[0]).consensus;
   const { lastIndex } = log;
@@ -124,7 +124,7 @@ test('a voter cannot stop while the majority needs it', async () => {
   assert.equal((await get(hanging, '/can-stop')).status, 200);
 });
 
-test('refuses a change by hand that would depend on a hanging disk', async () => {
+test('refuses a manual change that would depend on a hanging disk', async () => {
   const { sim, hosts, hangDisk } = await idleCluster();
   const [leader, hanging, other] = hosts;
   hangDisk(hanging, 10);

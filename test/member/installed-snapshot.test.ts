@@ -125,7 +125,7 @@ test('leases expire on a leader that has installed a snapshot: its leases, and n
   ).start(agreeingPeers, LONG_ELECTION_TIMEOUT);
   await install(leader, member);
   campaign(Member.inspect(member).node);
-  // The leader starts the time of the leases that it has, at the latest for this request.
+  // The leader starts the timers of its leases, at the latest when it handles this request.
   await member.leases.keepAlive(persistent.id);
   const fresh = await member.leases.grant(100, 3n);
   for (const { id } of [old, fresh]) {
@@ -147,7 +147,7 @@ test('reports the size of the data that it has received, before it measures its 
   }
 });
 
-test('a snapshot ends all tokens, and has the permissions of open streams checked', async (t) => {
+test('a snapshot invalidates all tokens, and triggers a permission check of open streams', async (t) => {
   const leader = await leaderWithKeys(t);
   const { member } = await (await memberHome(t, CLUSTER)).start(peers(), LONG_ELECTION_TIMEOUT);
   Member.inspect(member).applier.kv.auth.listener?.onToken('alice', 'digest');

@@ -30,7 +30,7 @@ async function startCluster(t: TestContext, options: Partial<MemberOptions> = {}
       started = await home.start(undefined, options);
       await cluster.lead();
     },
-    /** A question about any lease makes a new leader start the time. */
+    /** Any lease request makes a new leader start the lease timers. */
     lead: () => secondsLeft(started.member, 1n),
   };
   await cluster.lead();
@@ -69,7 +69,7 @@ test('a backup contains the remaining time of leases, and a renewal clears it', 
   assert.equal(await hoursLeft(member, id), 24);
 });
 
-test('a checkpoint that is still being written does not take a renewal back', async (t) => {
+test('a checkpoint that is still being written does not undo a renewal', async (t) => {
   const cluster = await startCluster(t);
   const { id } = await cluster.member.leases.grant(24 * HOUR_SECONDS, 0n);
   cluster.disk.writes = 'wait';

@@ -38,7 +38,7 @@ test('lists the keys of a large lease for few callers at a time, and never a par
   assert.deepEqual(new Set(await Promise.all(meanwhile)), new Set([0]));
 });
 
-test('chooses lease ids of full length, which the recipes can tell from data', async (t) => {
+test('chooses lease ids of full length, which the recipes can distinguish from data', async (t) => {
   const { member } = await startLeader(t);
   const leases = await Promise.all(Array.from({ length: 100 }, () => member.leases.grant(60, 0n)));
   for (const { id } of leases) assert.match(id.toString(16), /^[1-7][0-9a-f]{15}$/);

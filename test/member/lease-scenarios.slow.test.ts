@@ -65,7 +65,7 @@ class World {
     );
   }
 
-  /** The TTL that a renewal is answered with. */
+  /** The TTL in the response to a renewal. */
   async keepAlive(machine: Host, id: bigint): Promise<number> {
     const renewed = await this.do(this.member(machine).leases.keepAlive(id));
     return renewed.ttlSeconds;
@@ -80,7 +80,7 @@ class World {
     return (await this.timeToLive(this.leader, id)).ttlSeconds;
   }
 
-  /** Whether the lease is there, on each running member. */
+  /** Whether the lease exists, on each running member. */
   known(id: bigint): boolean[] {
     return this.sim.cluster.running.map(
       (machine) => Member.inspect(this.member(machine)).applier.kv.leases.find(id) !== undefined,
@@ -368,15 +368,15 @@ suite('leases of a cluster', () => {
     assert.ok(world.nowMs - begunAt - waitedMs <= 1_000);
   });
 
-  test('a follower measures no lease times', async () => {
+  test('a follower runs no lease timers', async () => {
     const world = await World.start(11);
     const former = world.leader;
     const { id } = await world.grant(former, 5);
     world.sim.isolate(former);
     await world.sim.electAny({ except: former });
     await world.sim.pass(10_000);
-    // The others have ended it. Cut off, the former leader knows nothing of that, and does nothing
-    // by itself.
+    // The other members have ended the lease. The former leader is cut off, so it does not know
+    // that, and does nothing by itself.
     assert.deepEqual(
       LeaseLeasesResponse.decode((await world.member(former).leases.list()).body).leases,
       [{ ID: id }],

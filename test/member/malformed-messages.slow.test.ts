@@ -156,7 +156,7 @@ const TO_LEADER: Record<string, [Send, RegExp]> = {
 };
 
 for (const [name, [send, reason]] of Object.entries(TO_LEADER)) {
-  test(`${name} costs its sender the connection, and stops no member`, async (t) => {
+  test(`${name} closes the connection of its sender, and stops no member`, async (t) => {
     const started = await startBehindPeerPort(t, 'leader');
     const honest = await started.connect(HONEST);
     await assertRejected(started, send, reason);
@@ -217,7 +217,7 @@ const TO_FOLLOWER: Record<string, [Send, RegExp]> = {
 };
 
 for (const [name, [send, reason]] of Object.entries(TO_FOLLOWER)) {
-  test(`${name} costs its sender the connection, and stops no member`, async (t) => {
+  test(`${name} closes the connection of its sender, and stops no member`, async (t) => {
     const started = await follower(t);
     await assertRejected(started, send, reason);
     const change = makeEntry(3, 5, changeCommand(LEARNER), WITH_LEARNER);
@@ -256,7 +256,7 @@ test('discards a snapshot with a chunk that has more keys than values', async (t
   assert.deepEqual([failures, response?.value], [[], { term: 5, nextOffset: 0, installed: false }]);
 });
 
-test('a malformed reply costs its sender the connection, and nothing else', async (t) => {
+test('a malformed reply closes the connection of its sender, and has no other effect', async (t) => {
   const { member, failures, connect } = await startBehindPeerPort(t, 'leader');
   const { term } = member;
   const value = {

@@ -99,7 +99,7 @@ class Model {
 
 const steps = fc.array(fc.nat(99), { maxLength: 40 });
 
-test('the only data directory of a member is never refused, wherever it crashes', () => {
+test('the only data directory of a member is never refused, whenever the member crashes', () => {
   fc.assert(
     fc.property(steps, (taken) => {
       const model = new Model();
@@ -162,7 +162,7 @@ test('a member that learns of a later incarnation from a peer stops, but can sta
   assert.equal((await home.start()).member.isStopped, false);
 });
 
-test('a published member without a leader stops only for a peer that has one', async (t) => {
+test('a published member without a leader stops only because of a peer that has a leader', async (t) => {
   const { member } = await startLeader(t, {}, {}, [1n, 2n, 3n]);
   const { consensus } = member;
   RaftNode.inspect(Member.inspect(member).node).becomeFollower(consensus.term, null);
@@ -238,7 +238,7 @@ test('flushes applied entries that change no key', async (t) => {
   assert.equal(Member.inspect(member).applier.kv.appliedIndex, appliedIndex);
 });
 
-test('knows the incarnation of a peer that is only in its log, also after a crash', async (t) => {
+test('knows the incarnation of a peer that is only in its log, even after a crash', async (t) => {
   let transport = agreeingPeers;
   const home = await memberHome(t, THREE);
   const started = await home.start(

@@ -47,7 +47,7 @@ test('a single member changes the members of the cluster, and updates the addres
   await assert.rejects(member.membership.change(learner), { code: 'MEMBER_NOT_FOUND' });
 });
 
-test('applies a repeated change once, also after a restart of the leader', async (t) => {
+test('applies a repeated change once, even after a restart of the leader', async (t) => {
   const first = await startLeader(t);
   const request = { bootId: 5, sequence: 1, change: memberChangeMessage(learner) };
   const ask = async ({ member }: Started, isRepeated: boolean) => {

@@ -18,7 +18,7 @@ import { settle } from '../manual-clock.js';
 import { until } from '../until.js';
 import { put, startLeader, write } from './support.js';
 
-/** With the one that is kept for a connection that has no other. */
+/** Includes the slot that is reserved for a connection without another long read. */
 const MAX_LONG_READS = CAPACITIES.longLists + 1;
 
 /** A caller whose free buffer space the test sets. */
@@ -198,7 +198,7 @@ test('a long read ends its step when its values have taken the time of a turn', 
   assert.equal(Math.max(...turnsMs.slice(1)), TURN_MS);
 });
 
-test('the long reads of one connection leave a place for another', async (t) => {
+test('the long reads of one connection leave a slot for another connection', async (t) => {
   const { member } = await startLeader(t);
   const success = Array.from({ length: 10 * STEP_KEYS }, (_, i) => putOperation(`k${i}`));
   await write(member, CommandKind.txn, TxnRequest.encode({ success }));

@@ -87,7 +87,7 @@ for (const [what, members, change, refusal, match = 100] of cases) {
 
 const UNHEALTHY = { message: 'etcdserver: unhealthy cluster' };
 
-test('right after a member died, only its removal is accepted, and the cluster goes on writing', async () => {
+test('right after a member died, only its removal is accepted, and the cluster keeps accepting writes', async () => {
   for (const refused of ['voter', 'learner', 'removal']) {
     const cluster = await testCluster();
     await cluster.advance(1_000);

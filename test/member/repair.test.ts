@@ -199,10 +199,11 @@ test('a repair ends any change of the members that the log ends with', async () 
   }
 });
 
-test('the flag acts once, and again after a start without it', async () => {
+test('the repair flag takes effect once, and again only after a start without it', async () => {
   await withMember(async (disk) => {
     await repair(disk, 'flag');
-    // A restart within the process, for example at a new address, is no start without the flag.
+    // A restart within the process, for example at a new address, does not count as a start without
+    // the flag.
     await repair(disk, null, 0xeen, true);
     await repair(disk, 'flag', 0xeen);
     await repair(disk, null, 0xeen);
@@ -212,7 +213,7 @@ test('the flag acts once, and again after a start without it', async () => {
   });
 });
 
-test('a repair by the command does not make a forgotten flag act again', async () => {
+test('a repair by command does not make a leftover flag take effect again', async () => {
   await withMember(async (disk) => {
     await repair(disk, 'flag');
     await repair(disk, 'command', 0xeen);
@@ -221,7 +222,7 @@ test('a repair by the command does not make a forgotten flag act again', async (
   });
 });
 
-test('a forgotten flag does not act on the member with which a replica has joined again', async () => {
+test('a leftover flag has no effect on the new member of a replica that has joined again', async () => {
   await withMember(async (disk) => {
     await markFlagAsUsed(disk);
     await repair(disk, 'flag');

@@ -17,7 +17,7 @@ export class Deployment {
     readonly counts: Map<string, number>,
   ) {}
 
-  /** Resolves when all replicas are ready. Without options, they are managed by hand. */
+  /** Resolves when all replicas are ready. Without options, they are managed manually. */
   static async start(
     options: Host['selfManagement'],
     replicas = 3,
@@ -35,7 +35,7 @@ export class Deployment {
     for (const host of sim.members) host.selfManagement = options;
     await sim.electAny();
     await deployment.untilReady(sim.members);
-    // These initial members begin as members that are managed by hand.
+    // These initial members begin as members that are managed manually.
     const isAnnounced = ({ serving }: Host) => serving?.members().every((one) => one.management);
     if (options) await sim.until('announcements', () => sim.members.every(isAnnounced));
     await deployment.add(replicas - sim.members.length);
@@ -120,7 +120,7 @@ export class Deployment {
     await this.untilReady(hosts);
   }
 
-  /** Waits until exactly these are the voters, and the cluster has so many learners. */
+  /** Waits until exactly these are the voters, and the cluster has this many learners. */
   async untilVoters(hosts: readonly Host[], learners: number, limitMs = 3_000): Promise<void> {
     const { cluster } = this.sim;
     const holds = () =>

@@ -7,7 +7,7 @@ import { Deployment, electionTimeoutMs, PERSISTENT, TEMPORARY } from './self-man
 const changesOf = ({ changes }: Host) =>
   changes.map(({ kind, name, reason }) => `${kind} ${name}: ${reason}`);
 
-test('a new replica replaces a killed leader, and is ready only with its vote', async () => {
+test('a new replica replaces a killed leader, and is ready only once it is a voter', async () => {
   const deployment = await Deployment.start(TEMPORARY);
   const { sim } = deployment;
   const [dead, ...others] = deployment.voters as [Host, Host, Host];
@@ -106,7 +106,7 @@ test('a hand-over ends in time when the learner is dead', async () => {
   await deployment.sim.put(deployment.leader, 'key', 'value');
 });
 
-test('a cluster changes over by a rolling restart, and a member can change back', async () => {
+test('a cluster becomes self-managed by a rolling restart, and a member can switch back', async () => {
   const deployment = await Deployment.start(undefined);
   const { sim, voters } = deployment;
   const isManaged = () =>
@@ -132,7 +132,7 @@ test('a cluster changes over by a rolling restart, and a member can change back'
   assert.deepEqual(isManaged(), [true, true, true, false]);
 });
 
-test('members of a static cluster become managed when they are started so', async () => {
+test('members of a static cluster become managed when they restart with self-management', async () => {
   const deployment = await Deployment.start(undefined, 3);
   const { sim, voters } = deployment;
   for (const host of voters) {
@@ -158,7 +158,7 @@ test('voters and learners report a lost majority, and do not repair it', async (
   assert.ok((await deployment.stop(deployment.running)) < 1.1 * electionTimeoutMs);
 });
 
-test('a leader that was suspended does not take its learners for dead', async () => {
+test('a leader that was suspended does not consider its learners dead', async () => {
   const deployment = await Deployment.start({ ...TEMPORARY, voters: 1 }, 2);
   const { sim, leader } = deployment;
   leader.pause();

@@ -45,7 +45,7 @@ async function readToEnd(backup: Backup): Promise<void> {
   while ((await backup.nextChunk()) !== null);
 }
 
-test('space comes back after each compaction, and garbage raises no alarm', async (t) => {
+test('space is reclaimed after each compaction, and garbage raises no alarm', async (t) => {
   const { member } = await startLeader(t, { quotaBytes: 16 * MIB });
   for (let round = 0; round < 3; round++) {
     await fill(member, 10, (count) => (count % 10 === 0 ? `kept-${round}-${count}` : 'key'));
@@ -68,7 +68,7 @@ test('reclaiming waits for free space, and continues after a restart', async (t)
   await untilReclaimed((await home.start()).member);
 });
 
-test('a backup keeps the history that is compacted meanwhile, and the space comes back after it', async (t) => {
+test('a backup keeps the history that is compacted meanwhile, and the space is reclaimed afterwards', async (t) => {
   const { member, clock } = await startLeader(t);
   await fill(member, 40, (count) => `key-${count}`);
   const backup = await member.openBackup();

@@ -14,7 +14,7 @@ test('a view that is being read may keep its own size plus 64 MiB, however long 
   const store = { writtenBytes: 0 };
   const close = t.mock.fn(async () => {});
   const view = new OpenView(kv, store, close);
-  // New keys are no garbage.
+  // New keys are not garbage.
   kv.bytes += 500 * MIB;
   store.writtenBytes += 500 * MIB;
   for (let minutes = 0; minutes <= 165; minutes++) {
@@ -26,7 +26,7 @@ test('a view that is being read may keep its own size plus 64 MiB, however long 
   assert.equal(close.mock.callCount(), 1);
 });
 
-test('the space that a step uses for a moment counts as free, but not what others take', async (t) => {
+test('the space that a step uses temporarily counts as free, but space that others take does not', async (t) => {
   const identity = { memberId: 1n, clusterId: 1n, initialMembers: [] };
   const disk = await openMemberDisk(identity, await temporaryDisk(t));
   let freeBytes = 130 * MIB;

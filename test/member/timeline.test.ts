@@ -49,7 +49,7 @@ test('relates the timelines of two members with the same cluster ID', () => {
   }
 });
 
-test('the first id that is committed counts, not one that is only in the log', async (t) => {
+test('the first committed timeline id takes effect, not one that is only in the log', async (t) => {
   const home = await memberHome(t, THREE);
   const first = await home.start(peers(), LONG_ELECTION_TIMEOUT);
   await first.member.peerHandler.appendEntries({
@@ -74,7 +74,7 @@ test('the first id that is committed counts, not one that is only in the log', a
   assert.equal(member.timelineId, 22n);
 });
 
-test('a member keeps its id without its key space, also if peers never start', async (t) => {
+test('a member keeps its id without its key space, even if peers never start', async (t) => {
   const { member, home } = await startLeader(t, {}, {}, THREE);
   assert.notEqual(member.timelineId, 0n);
   await member.stop();
@@ -82,7 +82,7 @@ test('a member keeps its id without its key space, also if peers never start', a
   assert.equal((await home.start()).member.timelineId, member.timelineId);
 });
 
-test('no peer stops a member that has a leader, and none of another timeline', async (t) => {
+test('a peer cannot stop a member that has a leader, or a member of another timeline', async (t) => {
   const { member, home, clock, failures } = await startLeader(t, {}, {}, THREE);
   const own = member.identity.timeline;
   assert.equal(acceptsPeer(member, LATER), false);

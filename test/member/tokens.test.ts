@@ -36,7 +36,7 @@ test('revokes the tokens of one user, or all', () => {
   assert.deepEqual(users('c'), [null]);
 });
 
-test('when there are too many tokens, the user with most loses the least recently used', () => {
+test('when there are too many tokens, the user with the most tokens loses the least recently used one', () => {
   const { tokens, users } = someTokens();
   for (let number = 0; number < MAX_TOKENS - 3; number++) tokens.onToken('eve', String(number));
   users('0');

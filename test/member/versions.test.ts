@@ -76,7 +76,7 @@ test('a new kind of command is refused until all members understand it', async (
     code: 'KV_NOT_CAPABLE',
     message: new RegExp(`cluster has version ${COMMAND_VERSION}; upgrade`),
   });
-  // A member that understands the command proposes it all the same. No member may execute it.
+  // A member that understands the command proposes it anyway. No member may execute it.
   const payload = encodeCommand(CommandKind.compact, 1, 1, compaction);
   const { lastIndex } = member.consensus.log;
   Member.inspect(member).node.propose(payload, Infinity, () => undefined);
@@ -90,7 +90,7 @@ test('a new kind of command is refused until all members understand it', async (
   await upgraded.member.maintenance.compact(compaction);
   await upgraded.member.stop();
 
-  // The way back is closed, and nothing was changed.
+  // A downgrade is no longer possible, and nothing was changed.
   await assert.rejects(home.start(), {
     code: 'MEMBER_OUTDATED',
   });

@@ -53,12 +53,16 @@ const LEAVING = 'temporary stopping';
 const XY = 'a zone=x, b zone=y, d learner zone=x';
 
 for (const [title, text, expected, voters = 3] of [
-  ['keeps a second replica a learner', 'a, b learner', 'no change'],
+  ['keeps a second replica as a learner', 'a, b learner', 'no change'],
   ['goes from one voter to three', 'a, b learner, c learner', 'a b c'],
   ['goes from two voters to one', 'a, b', 'a'],
   ['goes from three voters to five', 'a, b, c, d learner, e learner', 'a b c d e', 5],
   ['never has four voters', 'a, b, c, d learner', 'no change', 5],
-  ['goes down to the setting with the healthy ones', 'a, b silent=5, c, d, e', 'a c d'],
+  [
+    'reduces the voters to the setting, and keeps the healthy ones',
+    'a, b silent=5, c, d, e',
+    'a c d',
+  ],
   ['promotes no slow learner', 'a, b learner, c learner slow=1', 'no change'],
   ['promotes no learner that stops', 'a, b learner, c learner stopping', 'no change'],
   ['promotes no learner that was added by hand', 'a, b learner, c learner manual', 'no change'],
@@ -74,7 +78,11 @@ for (const [title, text, expected, voters = 3] of [
     5,
   ],
   ['waits for a voter that may restart', 'a, b, c silent=4, d learner', 'no change'],
-  ['does not wait for a former self', 'a, b, c silent=1, c learner', 'a b c'],
+  [
+    'does not wait for the former member of a replica that has joined again',
+    'a, b, c silent=1, c learner',
+    'a b c',
+  ],
   ['does not wait if another voter stops', 'a, b stopping, c silent=1, d learner', 'a b d'],
   ['never shrinks without a learner', 'a, b, c silent=9999', 'no change'],
   ['never shrinks without a healthy learner', 'a, b, c silent=9, d learner slow=1', 'no change'],
@@ -90,7 +98,11 @@ for (const [title, text, expected, voters = 3] of [
   ['replaces a single voter that stops', 'a stopping, b learner', 'b', 1],
   ['keeps the vote of a voter that will return', 'a, b, c stopping', 'no change'],
   ['goes to one voter when one of three leaves', `a, b, c ${LEAVING}`, 'a'],
-  ['saves the majority that would leave', `a ${LEAVING}, b silent=1, c`, 'c'],
+  [
+    'moves the vote to the one healthy voter when the majority is about to be lost',
+    `a ${LEAVING}, b silent=1, c`,
+    'c',
+  ],
   [
     'shrinks until a majority is healthy',
     `a, b ${LEAVING}, c ${LEAVING}, d silent=9, e silent=9`,
@@ -181,8 +193,12 @@ for (const [title, text, expected] of [
   ['removes a learner that answers and stores nothing', 'a, b learner stalled=600', 'b'],
   ['keeps a dead learner that was added by hand', 'a, b learner manual silent=9999', ''],
   ['makes room for replicas', `a, b, c, ${CROWD.join(', ')}, d learner silent=5`, 'd'],
-  ['removes a former self at once', 'a, b, c, c learner silent=1', 'c'],
-  ['takes a reused address for no former self', 'a, b, c, d learner silent=9 at=c', ''],
+  ['removes the former member of a rejoined replica at once', 'a, b, c, c learner silent=1', 'c'],
+  [
+    'does not mistake a reused address for a replica that has joined again',
+    'a, b, c, d learner silent=9 at=c',
+    '',
+  ],
 ] as const) {
   test(`the leader ${title}`, () => {
     const members = membersOf(text);

@@ -83,7 +83,7 @@ test('limits the keys that a transaction visits, also deleted ones', async (t) =
 });
 
 /**
- * Sends writes at once. Resolves to the number of those that were refused because of the others.
+ * Sends writes at once. Resolves to the number of writes that were refused because of the others.
  */
 /** Sends writes together, and waits for them. Returns how many did not have to wait for others. */
 async function startedAtOnce(member: Member, count: number, write: (i: number) => unknown) {
@@ -105,7 +105,7 @@ test('limits the keys that pending writes visit', async (t) => {
   assert.equal(await startedAtOnce(member, 5, () => txn(member, VISITING)), 3);
 });
 
-test('the keys that a busy lock has had do not limit the clients that ask for it', async (t) => {
+test('the former keys of a busy lock do not limit the clients that request it', async (t) => {
   const { member } = await startLeader(t);
   await txn(member, { success: times(20_000, (i) => putOp(`k${i}`)) });
   await txn(member, { success: [del('k', 'l')] });

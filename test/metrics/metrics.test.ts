@@ -98,7 +98,9 @@ test('the delay of the event loop does not include the interval of its timer', a
   });
 });
 
-/** The metrics in an expression of Prometheus: what is no function, operator or label. */
+/**
+ * The metrics in an expression of Prometheus: every name that is not a function, operator or label.
+ */
 function metricsIn(expression: string): string[] {
   const bare = expression.replace(/\{[^}]*\}|\[[^\]]*\]|(by|without) \([^)]*\)/g, ' ');
   const names = bare.replace(/\b(and|or)\b/g, ' ').match(/\b[a-z_]\w*\b(?!\s*\()/gi) ?? [];

@@ -117,7 +117,7 @@ scenario(
   },
 );
 
-scenario('the cluster goes on when all addresses change while it runs', '', async (t) => {
+scenario('the cluster keeps serving when all addresses change while it runs', '', async (t) => {
   const hosts = [await sandbox.addHost(), await sandbox.addHost(), await sandbox.addHost()];
   const addresses = hosts.map(({ address }) => address);
   sandbox.dns.records.set('peers.test', addresses);
@@ -363,7 +363,7 @@ scenario('the system is asked only if it has other sources of names', 'search .'
 });
 
 scenario(
-  'callers share a lookup, which goes on when one of them gives up',
+  'callers share a lookup, which continues when one of them gives up',
   'search .',
   async () => {
     sandbox.dns.records.set('db', ['10.0.0.1']);
@@ -378,17 +378,21 @@ scenario(
   },
 );
 
-scenario('a caller does not inherit the end of a lookup that nobody waits for', '', async () => {
-  sandbox.dns.records.set('db', ['10.0.0.1']);
-  const impatient = new AbortController();
-  const first = resolveHost('db', impatient.signal);
-  impatient.abort();
-  await assert.rejects(first, { name: 'AbortError' });
-  assert.deepEqual(await resolveHost('db'), ['10.0.0.1']);
-});
+scenario(
+  'a new caller is not affected when the previous caller has aborted its lookup',
+  '',
+  async () => {
+    sandbox.dns.records.set('db', ['10.0.0.1']);
+    const impatient = new AbortController();
+    const first = resolveHost('db', impatient.signal);
+    impatient.abort();
+    await assert.rejects(first, { name: 'AbortError' });
+    assert.deepEqual(await resolveHost('db'), ['10.0.0.1']);
+  },
+);
 
 scenario(
-  'a silent name in the certificate of a peer does not delay it',
+  'a name in the certificate of a peer for which DNS is silent does not delay the peer',
   `search .\n${PATIENT}`,
   async () => {
     const { dns } = sandbox;

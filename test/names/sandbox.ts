@@ -53,8 +53,8 @@ export class Sandbox {
   /** Enters the namespaces first, if this process is not in them. */
   static async create(): Promise<Sandbox> {
     assert.equal(enterSandbox(), false);
-    // Without an address of its own, a bridge takes that of a host, and changes it with the hosts.
-    // The system asks DNS only for the families of which the machine has an address.
+    // Without an address of its own, a bridge takes the address of a host, and changes it with the
+    // hosts. The system asks DNS only for the families of which the machine has an address.
     await shell(`ip link set lo up
       ip link add hosts address 02:00:00:00:00:01 up type bridge
       ip address add ${GATEWAY}/64 dev hosts nodad

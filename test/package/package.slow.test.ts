@@ -43,7 +43,7 @@ let project: string;
 before(async () => {
   project = mkdtempSync(join(tmpdir(), 'raftkv-package-'));
   cpSync(consumer, project, { recursive: true });
-  // Nothing is built here: other tests run what is.
+  // Nothing is built here, because other tests are running the existing build.
   const pack = ['pack', '--ignore-scripts', '--offline', '--pack-destination', project];
   await run('npm', pack, { cwd: root, timeout: TIMEOUT_MS });
   const modules = join(project, 'node_modules');
@@ -118,7 +118,7 @@ test('a bucket needs the AWS SDK, and the error says how to get it', async (t) =
 });
 
 const typed = [
-  // What others declare is checked once.
+  // The declarations of other packages are checked only once.
   ['node16', 'node16', 'app.mts', 'app.cts'],
   ['esnext', 'bundler', '--skipLibCheck', 'app.mts'],
 ] as const;

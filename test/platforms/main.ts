@@ -33,7 +33,7 @@ let started = 0;
 /** Starts a program. Its output goes to a file, because Node.js under Wine cannot use a pipe. */
 function start({ environment }: Runtime, command: string[], cwd = scratch) {
   const path = join(scratch, `${++started}.log`);
-  // Those of `npm run` describe this machine.
+  // The variables that `npm run` sets describe this machine.
   const inherited = Object.entries(process.env).filter(([name]) => !/^npm_/i.test(name));
   const env = { ...Object.fromEntries(inherited), ...environment };
   const running = startLogged(path, command, { cwd, env });

@@ -78,7 +78,7 @@ test(
   },
 );
 
-test('without the syncs of any one place, a power cut breaks a promise', options, async (t) => {
+test('omitting the syncs at any one place lets a power cut break a promise', options, async (t) => {
   const places = [...syncPlacesIn(life.recordings)].filter((place) => !(place in NEEDLESS));
   assert.ok(places.includes('raftkv: content of *.meta.part'), places.join('\n'));
   for (const place of places) {

@@ -17,7 +17,9 @@ export type Mark =
    * in it, or says nothing of it.
    */
   | { readonly type: 'term'; readonly term: Term; readonly votedFor: MemberId | null }
-  /** A leader has sent these entries. What the log holds in their place may go from now on. */
+  /**
+   * A leader has sent these entries. From now on, the log may drop the entries that they replace.
+   */
   | { readonly type: 'received'; readonly entries: readonly EntryId[] }
   /** The next message of the member acknowledges these entries, to a leader or to a client. */
   | { readonly type: 'stored'; readonly entries: readonly EntryId[] }
@@ -25,7 +27,7 @@ export type Mark =
   | { readonly type: 'publishing'; readonly incarnation: number }
   /** A small file of the data directory is about to be replaced. */
   | { readonly type: 'replacing'; readonly file: string; readonly content: Buffer }
-  /** The member goes on in the belief that the file is replaced. */
+  /** From now on, the member assumes that the file is replaced. */
   | { readonly type: 'replaced'; readonly file: string; readonly content: Buffer };
 
 /** What a member has promised so far, and must keep after a power cut. */

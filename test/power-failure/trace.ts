@@ -15,8 +15,8 @@ type Change =
   | { readonly type: 'append' | 'write'; readonly path: string; readonly data: Buffer }
   | { readonly type: 'rename'; readonly path: string; readonly to: string }
   /**
-   * Of a file or a directory. Covers the steps before number `begun`: what was written meanwhile
-   * may not be in it.
+   * A sync of a file or a directory. It covers the steps before number `begun`, and may not include
+   * what was written meanwhile.
    */
   | {
       readonly type: 'sync';

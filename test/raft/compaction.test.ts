@@ -119,7 +119,7 @@ test('members keep applied entries in memory only while another member lacks the
   assert.equal(cluster.raft('n2').counts.sentSnapshots.succeeded, 0);
 });
 
-test('compacts the log on disk after snapshotCount entries, also if it could keep more', async () => {
+test('compacts the log on disk after snapshotCount entries, even if it could keep more', async () => {
   const cluster = await clusterWith({ n1: [] }, { snapshotCount: 50 });
   await cluster.elect(cluster.member('n1'));
   for (let count = 0; count < 200; count++) {
@@ -131,7 +131,7 @@ test('compacts the log on disk after snapshotCount entries, also if it could kee
 
 const SHORT_LOG = { snapshotCount: 10, snapshotCatchupEntries: 0, preVote: true };
 
-test('the leader opens no snapshot for a peer that is down, and closes it when the peer falls silent', async (t) => {
+test('the leader opens no snapshot for a peer that is down, and closes it when the peer stops responding', async (t) => {
   const cluster = await clusterWith({ n1: [], n2: [], n3: [] }, SHORT_LOG);
   await cluster.elect(cluster.member('n1'));
   await cluster.settle();
@@ -205,7 +205,7 @@ test('a follower discards an incomplete snapshot when it has caught up without i
   assert.equal(abandoned.callCount(), 1);
 });
 
-test('a compaction that has begun earlier leaves the log alone while a snapshot is installed', async (t) => {
+test('a compaction that has begun earlier does not touch the log while a snapshot is installed', async (t) => {
   const cluster = await clusterWith({ n1: [], n2: [], n3: [] });
   const [leader, follower] = [cluster.member('n1'), cluster.member('n3')];
   await cluster.elect(leader);

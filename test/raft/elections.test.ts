@@ -72,7 +72,7 @@ test('§5.6 a suspended member reads waiting messages before it starts an electi
   assert.ok(n1 && n2);
   await cluster.elect(n1);
   await cluster.settle();
-  await cluster.advance(100, [n1]); // a heartbeat is on its way
+  await cluster.advance(100, [n1]); // a heartbeat is in flight
   await cluster.pause(n2, 5 * T);
   assert.equal(n2.raft?.role, 'follower', 'all timers have fired, nothing was read yet');
   await cluster.deliverAll();

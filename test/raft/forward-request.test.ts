@@ -19,7 +19,7 @@ async function clusterLedByN1(): Promise<Cluster> {
   return cluster;
 }
 
-/** Sends a request from `name`. The list holds the response once it is there. */
+/** Sends a request from `name`. The list holds the response once it has arrived. */
 function forward(cluster: Cluster, name: string): Response[] {
   const responses: Response[] = [];
   void cluster

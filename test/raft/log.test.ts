@@ -88,7 +88,7 @@ test('a slice has at least one entry, and respects the maximum size', () => {
   assert.deepEqual(log.slice(4, 1000), []);
 });
 
-test('restarting with what follows keeps it', () => {
+test('restarting the log at a marker can keep the entries after the marker', () => {
   const log = logOf([1, 1, 2, 2]);
   log.restartAt(marker(3, 2), true);
   assert.deepEqual([log.marker.index, termsOf(log)], [3, [2]]);
@@ -173,7 +173,7 @@ test('a log behaves as a list of terms with a beginning', () => {
   );
 });
 
-test('the configuration is that of the latest change, also after entries were deleted', () => {
+test('the configuration comes from the latest change, even after entries were deleted', () => {
   const log = logOf([1, 1]);
   let heard = 0;
   log.onConfiguration = () => heard++;

@@ -119,7 +119,7 @@ for (const names of [['n1'], ['n1', 'n2', 'n3']]) {
   });
 }
 
-test('a follower sends its reads to the next leader without a pause', async () => {
+test('a follower sends its reads to the next leader without a backoff', async () => {
   const cluster = await clusterLedBy('n1', ['n1', 'n2', 'n3', 'n4', 'n5']);
   const [frozen, next, reader] = [cluster.member('n1'), cluster.member('n2'), cluster.member('n3')];
   const reads: (number | null)[] = [];

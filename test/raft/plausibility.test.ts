@@ -58,7 +58,7 @@ test('rejects a leader that removes all other voters at once', async () => {
     [raft.log.lastIndex, raft.configuration.voters, raft.failure],
     [1, [1n, 2n, 3n], null],
   );
-  // Step by step is how it is done.
+  // Removing one voter at a time is allowed.
   const reply = await send(change(2, 2, voters(1n, 2n)), change(3, 2, voters(2n)));
   assert.equal(reply?.success, true);
   assert.deepEqual(raft.configuration.voters, [2n]);

@@ -15,7 +15,7 @@ async function discover(own: string, ...entries: string[]): Promise<string[]> {
   return found.map(({ name, url }) => `${name} ${url}`);
 }
 
-test('all addresses of a name count, of the family that the replica listens on', async () => {
+test('uses all addresses of a name that are in the address family on which the replica listens', async () => {
   assert.deepEqual(await discover('https://0.0.0.0:1', 'peers:2380', 'six:2380'), [
     'peers https://10.0.0.1:2380',
     'peers https://10.0.0.2:2380',

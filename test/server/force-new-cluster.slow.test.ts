@@ -70,7 +70,7 @@ test('a repaired copy at the address of a peer stops no member while its origina
   assert.match(String(b.failures[0]), /the cluster was repaired without this member/);
 });
 
-test('a forgotten flag does not act after the replica has joined another cluster', async (t) => {
+test('a leftover flag has no effect after the replica has joined another cluster', async (t) => {
   const { start, stopAll, urlOf } = await machines(t);
   const join = (...names: string[]) => [`--join=${names.map(urlOf).join()}`, '--voters=1'];
   const a = await start('a', ...join('a'));

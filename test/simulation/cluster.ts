@@ -104,8 +104,8 @@ export class Cluster {
     this.#initialMembers = { voters: this.hosts.map(({ id }) => id), learners: [] };
     scheduler.afterEvent = (host) => {
       if (!(host instanceof Host) || host.member === null) return;
-      // Nobody knows the incarnations of a removed member. Real members reject its connections, but
-      // this network delivers its messages.
+      // No member knows the incarnations of a removed member. Real members reject its connections,
+      // but this network delivers its messages.
       if (!host.isRetired || this.isConfigured(host)) {
         this.invariants.check(host, raftOf(host.member));
       }
@@ -161,8 +161,8 @@ export class Cluster {
   }
 
   /**
-   * Whether the disks of all other members know a later incarnation of `host`. Whichever it then
-   * reaches with older data, or none, refuses it.
+   * Whether the disks of all other members know a later incarnation of `host`. If so, any member
+   * that it reaches refuses it when it has older data or none.
    */
   knowIncarnationAfter(number: number, host: Host): boolean {
     const key = tableKey('member', encodeMemberKey(host.id));
@@ -292,8 +292,8 @@ export class Cluster {
   }
 
   /**
-   * A member may stop by itself when its disk fails: then a supervisor restarts it. It stops for
-   * good if it was removed or its log is damaged.
+   * A member may stop by itself when its disk fails: then a supervisor restarts it. It stops
+   * permanently if it was removed or its log is damaged.
    */
   #onFailure(host: Host, error: Error): void {
     const { scheduler } = this.sim;

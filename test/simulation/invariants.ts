@@ -267,7 +267,7 @@ export class Invariants {
     }
   }
 
-  /** The first member that commits an index decides its entry for ever. */
+  /** The first member that commits an index decides its entry permanently. */
   #checkCommitted(member: Observed, raft: Raft, seen: Seen): void {
     const { log, commitIndex, currentTerm } = raft;
     const { marker } = log;

@@ -16,8 +16,8 @@ interface Mutation {
   readonly name: string;
   readonly violates: InvariantName;
   /**
-   * Conditions in which at least every third seed shows the bug. Then no change of the code shifts
-   * it out of MAX_SEEDS.
+   * Conditions in which at least every third seed shows the bug. So the bug still shows within
+   * MAX_SEEDS after any change of the code.
    */
   readonly profile?: Partial<Profile>;
   readonly mutate: (member: Member) => void;

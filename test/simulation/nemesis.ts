@@ -5,7 +5,7 @@ import { raftOf } from './inspect.js';
 import type { Simulation } from './simulation.js';
 import { Strike } from './strike.js';
 
-/** A strike at a cluster of hosts. */
+/** One occurrence of a fault in a cluster of hosts. */
 class HostStrike extends Strike<Simulation, Host> {
   readonly cluster = this.sim.cluster;
   /** The target if there is no leader. */

@@ -106,8 +106,8 @@ export class Operator {
   }
 
   /**
-   * The others must be a majority, and must know that the member has started, so that whichever it
-   * reaches refuses it.
+   * The others must be a majority, and must know that the member has started, so that any member
+   * that it reaches refuses it.
    */
   #mayLoseDisk(host: Host): boolean {
     const { cluster, scheduler } = this.sim;

@@ -26,7 +26,7 @@ export const calm = {
   faultsMs: 15_000,
   /** Null: the members do not change. */
   membership: null as MembershipProfile | null,
-  /** The numbers of clients. Each draws its own habits. */
+  /** The numbers of clients. Each draws its own behavior. */
   clients: 4,
   watchers: 0,
   leaseClients: 0,
@@ -90,7 +90,7 @@ export function drawProfile(random: SeededRandom, focus?: Focus): Profile {
     disk: { writeMs: random.logUniform(0.05, 2), syncMs: random.logUniform(0.1, 30) },
     clockDrift: random.pick([0, random.real(0, 0.1)]),
     clockJitterMs: random.logUniform(0.1, 5),
-    // With few faults the cluster gets further between them. With many, faults combine.
+    // With few faults the cluster makes more progress between them. With many, faults combine.
     faults: {
       ...someOf(intervals(FAULTS), random.pick([0.1, 0.25, 0.4])),
       ...someOf(intervals(DISK_FAULTS), focus === 'disk faults' ? 1 : 0.1),

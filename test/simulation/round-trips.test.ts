@@ -66,7 +66,7 @@ test('among three voters, a read and a write take one round trip at each voter',
   });
 });
 
-test('among five voters, they take two at a follower', async () => {
+test('among five voters, a read and a write take two round trips at a follower', async () => {
   assert.deepEqual(await countRoundTrips(5), {
     leader: { read: 1, write: 1 },
     follower: { read: 2, write: 2 },
@@ -90,7 +90,7 @@ test('the leader renews no lease whose revocation a follower has answered', asyn
   assert.equal(ttlSeconds, 0);
 });
 
-test('nor one that has ended with its user', async () => {
+test('the leader renews no lease that has ended because its user was deleted', async () => {
   const { sim, leader, follower } = await apart(3);
   const [member, asRoot] = [sim.member(follower), { caller: AS_ROOT }];
   const change = (operation: AuthOperation, request: Uint8Array) => {
@@ -135,7 +135,7 @@ function sendRestoreStep(sim: Simulation, host: Host, step: Step, data: Buffer) 
   );
 }
 
-test('nor one that has ended with a restore', async () => {
+test('the leader renews no lease that a restore has ended', async () => {
   const { sim, leader, follower } = await apart(3);
   const backup = await backupAt(sim, leader);
   const { id } = await sim.finish('the grant', sim.member(leader).leases.grant(60, 0n));

@@ -91,8 +91,8 @@ function areMajority({ cluster }: Simulation, hosts: readonly Host[]): boolean {
 }
 
 /**
- * Damaged members, and as many others as a majority can do without. Members that have never started
- * are not among them.
+ * The damaged members, and as many others as can fail without losing the majority. Members that
+ * have never started are not among them.
  */
 function dispensableHosts(sim: Simulation): Host[] {
   const { hosts } = sim.cluster;

@@ -100,7 +100,7 @@ test('after a power failure of all, a learner with a longer log than the voters 
   await sim.until('a leader', () => cluster.leader !== null, 3 * electionTimeoutMs);
 });
 
-test('values that need several election timeouts on a link cost no leader and no write', async () => {
+test('values that need several election timeouts on a link cause no election and no failed write', async () => {
   const { sim, cluster, leader, follower } = await start({
     network: { ...calm.network, bytesPerMs: 100 },
   });

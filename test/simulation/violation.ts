@@ -14,7 +14,7 @@ export type InvariantName =
   | 'commit rule'
   // A member votes for at most one candidate in a term.
   | 'one vote per term'
-  // What a member tells others would survive a power cut at that moment.
+  // What a member sends to others would survive a power cut at that moment.
   | 'durability'
   // Terms and indexes never go back, and applied <= committed <= last index.
   | 'index order'
@@ -24,7 +24,7 @@ export type InvariantName =
   | 'equal states'
   // Every response is that of a model of etcd, at a moment between request and response.
   | 'linearizability'
-  // A write is applied at most once, and only if its client was not told that it failed.
+  // A write is applied at most once, and only if its client did not receive a definite failure.
   | 'exactly once'
   // A watcher receives every event of its range once, in order, and nothing else.
   | 'watches'
@@ -34,7 +34,7 @@ export type InvariantName =
   | 'locks'
   // A majority that runs and is connected elects a leader and answers every client.
   | 'progress'
-  // Replicas that discover each other do not found two clusters.
+  // Replicas that discover each other do not bootstrap two clusters (split brain).
   | 'one cluster'
   // A cluster with `--restore-from` begins with the newest intact backup of any member.
   | 'newest backup'
@@ -42,7 +42,8 @@ export type InvariantName =
   | 'live majority'
   // No step of an automatic change lowers the number of further failures that a cluster survives.
   | 'tolerance'
-  // Automation chooses an odd number of voters, and fewer only if replicas leave or a person asks.
+  // Automation chooses an odd number of voters, and fewer only if replicas leave or an operator
+  // requests it.
   | 'number of voters'
   // No member calls a cluster healthy that cannot commit.
   | 'health'

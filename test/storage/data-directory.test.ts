@@ -9,7 +9,7 @@ import { temporaryDirectory } from './fixtures.js';
 test('a data directory that cannot be read does not count as empty', async (t) => {
   const path = await temporaryDirectory(t);
   assert.equal(await hasData(path), false);
-  // Reading it fails, also for root.
+  // Reading it fails, even for root.
   mkdirSync(join(path, MEMBER_FILE));
   await assert.rejects(hasData(path), { code: 'RAFT_STORAGE', message: /cannot read .*EISDIR/ });
 });

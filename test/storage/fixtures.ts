@@ -16,7 +16,7 @@ export interface Cleanup {
   after(run: () => unknown): void;
 }
 
-/** A fresh directory that goes with the test. */
+/** A new directory that is removed after the test. */
 export async function temporaryDirectory(t?: Cleanup): Promise<string> {
   const path = await mkdtemp(join(tmpdir(), 'raftkv-storage-'));
   t?.after(() => rm(path, { recursive: true, force: true }));
@@ -131,7 +131,7 @@ export function log(first: LogIndex, term: Term, count: number, payloadBytes = 2
   );
 }
 
-/** At every other index, a joint change is under way. */
+/** At every other index, a joint change is in progress. */
 export function marker(index: LogIndex, term: Term): SnapshotMarker {
   const configuration = { voters: [7n, BigInt(index) + 100n], learners: [] };
   const joint = { ...configuration, outgoingVoters: [7n] };

@@ -89,7 +89,7 @@ test('detects a lost write that changes many regular keys in the same way', asyn
   await store.close();
 });
 
-test('every read detects a value that is changed, cut off, or that of another key', async (t) => {
+test('every read detects a value that is changed, cut off, or belongs to another key', async (t) => {
   const { disk, withStore, batches } = await sample(t);
   const key = Buffer.from('2');
   const written = batches[1]![0]!.value!;
@@ -128,7 +128,7 @@ test('a snapshot is accepted only with all its chunks unchanged, and replaces an
   assert.deepEqual(await withStore(contentOf, 'next'), CONTENT);
 });
 
-test('a snapshot has the blocks of an upload, and without them the sums of 0.2.0', async (t) => {
+test('a snapshot has the blocks of an upload, and otherwise the same checksums as in 0.2.0', async (t) => {
   const { disk, withStore } = await sample(t);
   const sums = await withStore(async (store) => store.sums());
   await withStore((store) => store.write([change('upload', '0', 'block')]));

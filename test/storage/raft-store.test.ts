@@ -107,7 +107,7 @@ test('a write has at most 8 MiB', async (t) => {
   assert.equal(loaded.hardState.currentTerm, 5);
 });
 
-test('each write carries the state of its own last save, not of one that waits', async (t) => {
+test('each write carries the state of its own last save, not the state of a save that is still waiting', async (t) => {
   const { disk, store } = await newStore(t);
   const large = (number: number) => [makeEntry(number, 1, Buffer.alloc(5 * 1024 * 1024, number))];
   disk.refuseAfter = 1;
@@ -155,7 +155,7 @@ test('rejects a change that does not continue the log', async (t) => {
   assert.equal(disk.batches.length, 0);
 });
 
-test('detects a lost write, also if older entries with the same indexes fill the gap', async (t) => {
+test('detects a lost write, even if older entries with the same indexes fill the gap', async (t) => {
   const { disk, store, creation } = await newStore(t);
   await store.save({ hardState: TERM_9, entries: log(1, 1, 4) });
   await store.save({ entries: log(5, 1, 4) });

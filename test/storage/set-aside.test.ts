@@ -39,7 +39,7 @@ test('keeps the latest data that are worth keeping', async (t) => {
   assert.deepEqual(place.files(), kept('second'));
 });
 
-test('continues after a crash, and otherwise leaves the data alone', async (t) => {
+test('continues after a crash, and otherwise does not touch the data', async (t) => {
   const place = directories(t);
   place.fill('data');
   const before = place.files();

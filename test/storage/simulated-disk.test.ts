@@ -46,7 +46,7 @@ interface Model {
   readonly entries: readonly LogEntry[];
 }
 
-test('a power cut at any moment leaves what was acknowledged, and nothing but a prefix of what was asked for', async () => {
+test('a power cut at any moment keeps all acknowledged changes, and only a prefix of the requested ones', async () => {
   let unacknowledgedKept = 0;
   let unacknowledgedLost = 0;
   for (let seed = 0n; seed < 300n; seed++) {

@@ -173,7 +173,7 @@ export class HonestClient {
     );
   }
 
-  /** Repeats a request until it succeeds, or until a fault takes the member away. */
+  /** Repeats a request until it succeeds, or until a fault makes the member unavailable. */
   #request(member: Member, what: string, send: (token: string) => Promise<unknown>): Promise<void> {
     return this.verdict.eventually(`${what} at ${member.name}`, async () => {
       if (member.isOnDuty) await this.#attempt(member, send);

@@ -17,7 +17,7 @@ const REFUSALS = new Set<number | string>([
   NO_SPACE,
 ]);
 
-/** Records what clients were told about their writes, to compare it with the keys that exist. */
+/** Records the responses to the writes of clients, to compare them with the keys that exist. */
 export class Ledger {
   #count = 0;
   readonly #acknowledged: string[] = [];

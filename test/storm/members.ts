@@ -15,7 +15,7 @@ const QUOTA_BYTES = 300 * MIB;
 const MAX_MEMORY_BYTES = 1024 * MIB;
 /** The files of the key space may be this much larger than twice the data in use. */
 const SPARE_FILE_BYTES = 64 * MIB;
-/** So long that a busy machine causes no election. The probe finds the turns that would. */
+/** Long enough that a busy machine causes no election. The probe finds the turns that would. */
 export const ELECTION_TIMEOUT_MS = 10_000;
 const PROBE = fileURLToPath(new URL('turn-probe.cjs', import.meta.url));
 const SAMPLE_MS = 50;
@@ -36,7 +36,7 @@ const AT_REST = {
  * state, so a slow member passes too.
  */
 export class Member {
-  /** Whether it has to serve: it has started, and no fault keeps it away. */
+  /** Whether it has to serve: it has started, and no fault makes it unavailable. */
   isOnDuty = false;
   longestTurnMs = 0;
   /** The real time of the slowest turn. */
@@ -118,7 +118,7 @@ export class Member {
     }
   }
 
-  /** The space of compacted revisions comes back without a defragmentation. */
+  /** The space of compacted revisions is reclaimed without a defragmentation. */
   checkFiles(): Promise<void> {
     const check = async () => {
       if (!this.isOnDuty) return;

@@ -21,7 +21,7 @@ async function assertSurvives(t: TestContext, troubles: readonly string[]): Prom
   );
 }
 
-test('a cluster serves while unauthenticated clients trouble both ports', options, (t) =>
+test('a cluster serves while unauthenticated clients attack both ports', options, (t) =>
   assertSurvives(t, [
     'header-hoard',
     'unknown-methods',

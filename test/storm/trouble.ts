@@ -12,7 +12,7 @@ import type { Verdict } from './verdict.js';
 export const SMALL_KEYS = 'small/';
 export const LARGE_KEYS = 'large/';
 
-/** A member owes a hostile client no response. The client waits this long for it. */
+/** A member does not have to answer a hostile client. The client waits this long for a response. */
 const HOSTILE_WAIT_MS = 2_000;
 
 /** One kind of hostile or careless client, or of fault. */
@@ -26,7 +26,10 @@ export interface Trouble {
   /** It stores so much that the alarm NOSPACE is correct. */
   readonly raisesAlarm?: boolean;
   readonly changesTerm?: boolean;
-  /** Does the harm. Its connections stay open until the honest client has been served. */
+  /**
+   * Runs the attack or the fault. Its connections stay open until the honest client has been
+   * served.
+   */
   run(scene: Scene, stage: Stage): Promise<void>;
 }
 
@@ -35,9 +38,9 @@ export interface Stage {
   readonly verdict: Verdict;
   readonly honest: HonestClient;
   readonly leader: Member;
-  /** The follower that clients trouble. */
+  /** The follower that hostile clients attack. */
   readonly follower: Member;
-  /** The follower that faults take away for a whole wave. */
+  /** The follower that faults make unavailable for a whole wave. */
   readonly spare: Member;
   /** Closes the connections of the wave. */
   readonly signal: AbortSignal;

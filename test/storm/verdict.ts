@@ -24,11 +24,11 @@ export class Verdict {
   readonly violations = new Map<Assertion, string>();
   /** What was measured, and what could not be checked. */
   readonly notes: string[] = [];
-  /** Aborted when the storm is over, or cannot go on. */
+  /** Aborted when the storm is over, or cannot continue. */
   readonly end = new AbortController();
   readonly ended = once(this.end.signal, 'abort');
 
-  /** Records a violation after which the storm can go on. */
+  /** Records a violation after which the storm can continue. */
   report(assertion: Assertion, evidence: string): void {
     if (!this.end.signal.aborted && !this.violations.has(assertion)) {
       this.violations.set(assertion, evidence);

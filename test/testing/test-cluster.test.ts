@@ -11,7 +11,7 @@ function sides(cluster: TestCluster): { leader: string; others: [string, string]
   return { leader, others: [one, two] };
 }
 
-/** Locks, watches, a partition, a crash: everything that chance could touch. */
+/** Locks, watches, a partition and a crash: everything that randomness could affect. */
 async function eventfulRun(seed: number): Promise<string[]> {
   const lines: string[] = [];
   const cluster = await testCluster({
@@ -141,7 +141,7 @@ test('acknowledged writes survive a crash of all members, and running calls fail
   const coordinator = cluster.coordinator(leader);
   const { revision } = await cluster.run(coordinator.put('key', 'kept'));
   const waiting = cluster.client(leader).put('key', 'perhaps');
-  await cluster.advance(0.1); // it is on its way, and not on any disk
+  await cluster.advance(0.1); // it is in flight, and not on any disk
   for (const name of cluster.members) cluster.crash(name);
   await assert.rejects(waiting, {
     code: 'CLIENT_UNAVAILABLE',

@@ -26,7 +26,7 @@ export function knowing(...ids: readonly bigint[]): Knowledge {
   return { peers: () => ids.map((id) => ({ id, peerURLs: [] })) };
 }
 
-/** A secret from a file whose lines are `lines`, also after they have changed. */
+/** A secret from a file whose lines are `lines`. It follows later changes of `lines`. */
 export function secretOf(lines: readonly string[], isOptional = false): Promise<PeerSecret> {
   const read = async () => [...lines] as unknown as Secrets;
   return PeerSecret.open({ files: [], read }, isOptional, silentLogger);

@@ -97,7 +97,7 @@ export function sampleArgs(from: bigint): { [N in RpcName]: Rpcs[N]['args'] } {
 /** A description whose fields are all unset. */
 export const NO_CLUSTER = ClusterDescription.decode(Buffer.alloc(0));
 
-/** Who gives the sample replies. */
+/** The id of the peer that sends the sample replies. */
 export const PEER = 0xfd42_2379_fda5_0e48n;
 
 export const sampleReplies: { [N in RpcName]: Rpcs[N]['reply'] } = {

@@ -98,7 +98,7 @@ test('warns about a peer that may be absent only when it should run', async (t) 
   await until('it warns', hasWarned);
 });
 
-test('a member learns that the replica at the address of its peer is no member', async (t) => {
+test('a member learns that the replica at the address of its peer is not a member', async (t) => {
   const listenUrls = ['http://127.0.0.1:0'];
   const server = await openPeerPort({ logger: silentLogger, secret: one }, { listenUrls });
   t.after(() => server.close());
@@ -215,32 +215,40 @@ async function greeted(t: TestContext, url: string, from?: string): Promise<Sock
   return socket;
 }
 
-test('the connections of a stranger displace only each other', twoHosts, async (t) => {
-  t.mock.method(performance, 'now', () => 0);
-  const url = await new TestMember(t, PEER, { secret: one }).listen({ maxConnections: 8 });
-  const idle = await connected(t, url, one);
-  await once(idle, 'data');
-  const connecting = await greeted(t, url);
-  for (let count = 0; count < 20; count++) await greeted(t, url, OTHER_HOST);
-  const [key] = await one.keys();
-  await once((await key.connect(connecting)).end(PREFACE), 'data');
-  assert.equal(idle.readableEnded || idle.destroyed, false);
-});
+test(
+  'the connections of an unauthenticated client displace only each other',
+  twoHosts,
+  async (t) => {
+    t.mock.method(performance, 'now', () => 0);
+    const url = await new TestMember(t, PEER, { secret: one }).listen({ maxConnections: 8 });
+    const idle = await connected(t, url, one);
+    await once(idle, 'data');
+    const connecting = await greeted(t, url);
+    for (let count = 0; count < 20; count++) await greeted(t, url, OTHER_HOST);
+    const [key] = await one.keys();
+    await once((await key.connect(connecting)).end(PREFACE), 'data');
+    assert.equal(idle.readableEnded || idle.destroyed, false);
+  },
+);
 
-test('a handshake does not wait for all those of a stranger', twoHosts, async (t) => {
-  const { url } = await listen(t, one);
-  const clientHello = await new Promise<Buffer>((write) => {
-    connectTls({ socket: new Duplex({ read() {}, write }) });
-  });
-  const sockets: Socket[] = [];
-  while (sockets.length < 30) sockets.push(await greeted(t, url, OTHER_HOST));
-  const ofMember = await greeted(t, url);
-  let answers = 0;
-  for (const socket of sockets) socket.once('data', () => answers++).write(clientHello);
-  ofMember.write(clientHello);
-  await once(ofMember, 'data');
-  assert.ok(answers < 15, `${answers} handshakes of the stranger came first`);
-});
+test(
+  'a handshake does not wait for all the handshakes of an unauthenticated client',
+  twoHosts,
+  async (t) => {
+    const { url } = await listen(t, one);
+    const clientHello = await new Promise<Buffer>((write) => {
+      connectTls({ socket: new Duplex({ read() {}, write }) });
+    });
+    const sockets: Socket[] = [];
+    while (sockets.length < 30) sockets.push(await greeted(t, url, OTHER_HOST));
+    const ofMember = await greeted(t, url);
+    let answers = 0;
+    for (const socket of sockets) socket.once('data', () => answers++).write(clientHello);
+    ofMember.write(clientHello);
+    await once(ofMember, 'data');
+    assert.ok(answers < 15, `${answers} handshakes of the stranger came first`);
+  },
+);
 
 test('rejects a listener that knows only the id of the key', async (t) => {
   const url = await serve(t, async (socket) => {
@@ -277,7 +285,7 @@ async function relay(t: TestContext, target: string) {
 const closed = (socket: Socket) =>
   new Promise<void>((resolve) => socket.once('close', () => resolve()));
 
-test('a recorded connection is useless', async (t) => {
+test('a recorded connection cannot be replayed', async (t) => {
   const { url, reasons } = await listen(t, one);
   const { sent, port } = await relay(t, url);
   await describeCluster({ url: `http://127.0.0.1:${port}`, secret: one, timeoutMs: 60_000 });
@@ -332,7 +340,7 @@ test('a listener that closes the connection, as 0.2.0 does, is offered no proof'
   assert.deepEqual(received, [GREETING]);
 });
 
-test('with --peer-auto-tls, somebody who decrypts the outer TLS reads nothing', async (t) => {
+test('with --peer-auto-tls, an attacker who decrypts the outer TLS reads nothing', async (t) => {
   const plan = {
     cert: null,
     key: null,

@@ -150,7 +150,7 @@ test('rejects a certificate that has expired or was revoked', async (t) => {
   assert.match(reasons()[0] ?? '', /^certificate serial [0-9A-F]+ revoked$/);
   authority.revoke('peers.crl', []);
   assert.equal(await ask(t, url, good), true);
-  // A member does not start with an expired one; its last seconds are another matter.
+  // A member does not start with an expired certificate, but one can expire while the member runs.
   const short = authority.issue('short', { commonName: 'member', until: Date.now() + 3_600_000 });
   const { client } = await openTls(planOf(short), own, recordingLogger([]));
   authority.issue('short', { commonName: 'member', until: Date.now() - 60_000 });
@@ -160,7 +160,7 @@ test('rejects a certificate that has expired or was revoked', async (t) => {
   assert.match(reasons().join(), /its certificate has expired/);
 });
 
-test('does not connect to a peer whose certificate is in one of its lists, also during a renewal', async (t) => {
+test('does not connect to a peer whose certificate is in one of its lists, even during a renewal', async (t) => {
   const { url, handler } = await peerPort(t);
   const crl = authority.revoke('outgoing.crl', []);
   const pair = issue('caller', { commonName: 'member', hosts: ['127.0.0.1'] });
@@ -403,7 +403,7 @@ for (const scheme of ['http', 'https']) {
         .on('error', () => undefined)
         .on('close', () => closed++);
     }
-    // Two are left beside those of the member.
+    // Two connections are left besides the connections of the member.
     await until('the silent connections are closed', () => closed === 8);
     assert.ok((await call()) && (await append()));
     assert.deepEqual(

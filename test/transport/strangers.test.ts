@@ -27,7 +27,7 @@ test('a caller that has not introduced itself cannot send a large compressed mes
   }
 });
 
-test('a member connects beside strangers with open calls, and is not charged to the budget of the clients', async (t) => {
+test('a member can connect while unauthenticated clients have open calls, and is not charged to the client budget', async (t) => {
   const budget = new MemoryBudget({ limitBytes: 100_000 });
   const url = await new TestMember(t, PEER).listen({ ...knowing(ME), budget, maxConnections: 4 });
   const strangers = [];

@@ -81,7 +81,7 @@ test('resolves to null when the peer does not reply or fails', async (t) => {
   );
 });
 
-test('rejects a caller of another cluster, one that looks for another member, and strangers', async (t) => {
+test('rejects a caller of another cluster, one that looks for another member, and unknown callers', async (t) => {
   const peer = new TestMember(t, PEER);
   const url = await peer.listen(knowing(ME));
   const cases = [
@@ -124,7 +124,7 @@ test('refuses a removed member, on an open connection and on a new one', async (
   assert.match(me.reasons[0] ?? '', /permanently removed/);
 });
 
-test('a member hears of no removal from a timeline that may not be its own', async (t) => {
+test('a member is not notified of its removal by a timeline that may not be its own', async (t) => {
   const inTimeline = (id: bigint) => ({
     identity: { timeline: { id, origin: 7n, isOpen: false, ancestors: [] } },
   });

@@ -121,7 +121,7 @@ export class Service {
     await host.remove();
   }
 
-  /** Without a connection its packets are lost, and nobody is told. */
+  /** While a host is disconnected, its packets are dropped silently. */
   async connect({ link }: Host, isConnected: boolean): Promise<void> {
     await shell(`ip link set ${link} ${isConnected ? 'master hosts' : 'nomaster'}`);
   }

@@ -30,7 +30,7 @@ export interface Reply {
 export const CONNECTION_LOST = -1;
 export const STREAM_RESET = -2;
 
-/** How much may come in on a connection before the server is given new room. */
+/** How much data a connection may receive before it sends the server a window update. */
 const REFILL_BYTES = 2 ** 29;
 const NOTHING: Buffer = Buffer.alloc(0);
 

@@ -1,6 +1,6 @@
 /**
- * Encodes and decodes messages with protobufjs: a test that read the wire with the codecs of the
- * product would share their mistakes.
+ * Encodes and decodes messages with protobufjs, because a test that read the wire with the codecs
+ * of the product would share their mistakes.
  */
 import protobuf from 'protobufjs';
 
@@ -57,7 +57,7 @@ function receivedFields(message: object): Decoded {
   );
 }
 
-/** Decodes the fields that are in `bytes`. Throws when it is no such message. */
+/** Decodes the fields that are in `bytes`. Throws if they are not such a message. */
 export function decode(type: MessageType, bytes: Buffer): Decoded {
   return receivedFields(type.decode(bytes));
 }

@@ -17,7 +17,7 @@ async function createAt(sim: Simulation, host: Host): Promise<boolean> {
   return createInitialRoot({ member, hashPassword, clock, logger: silentLogger });
 }
 
-test('the other members complete the user root if the leader crashes half way', async () => {
+test('the other members finish creating the user root if the leader crashes halfway', async () => {
   for (const revision of [2, 3]) {
     const sim = Simulation.scripted({ seed: revision });
     const leader = await sim.electAny();

@@ -163,7 +163,7 @@ test('a new token does not wait for each connection that has sent a bad one', as
   assert.ok([20, 21].includes(order.indexOf('alice')), order.join());
 });
 
-test('rejects a token that is too long to be hashed, also with a valid signature', async () => {
+test('rejects a token that is too long to be hashed, even with a valid signature', async () => {
   const { verify, reasons } = jwt();
   const withPadding = (length: number) =>
     verify(signed({ username: 'alice', revision: 1, padding: 'x'.repeat(length) }));

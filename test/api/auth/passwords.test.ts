@@ -5,7 +5,7 @@ import { type LogLine, recordingLogger } from '../../lib/recording-logger.js';
 import { FakeMember } from '../fake-member.js';
 import { enableUsers, TestCall } from './support.js';
 
-/** Of `pässword`, made by etcd with --bcrypt-cost=4. */
+/** The hash of `pässword`, made by etcd with --bcrypt-cost=4. */
 const ETCD_HASH = '$2a$04$0.E8SEGeWbCjjgg4VIoE1utXjIwP7/JIXG5mQMKYiSBGfaNUb.EpK';
 const from = (port: number): TestCall => new TestCall({ peerAddress: `10.0.0.1:${port}` });
 
@@ -27,7 +27,7 @@ function withUsers() {
   return { passwords, setHash, logIn, lines };
 }
 
-test('accepts the right password only, also with a hash of etcd', async () => {
+test('accepts only the right password, including with a hash that etcd has made', async () => {
   const { passwords, setHash, logIn } = withUsers();
   assert.equal(await logIn('alice', 'pässword'), 0);
   const longest = `${'x'.repeat(71)}y`;
@@ -47,7 +47,7 @@ test('accepts the right password only, also with a hash of etcd', async () => {
   });
 });
 
-test('a caller that hangs up has learned nothing, or its guess counts', async () => {
+test('a caller that disconnects either learns nothing or has its guess counted', async () => {
   const { logIn, lines } = withUsers();
   await logIn('root', 'pässword');
   await new Promise(setImmediate);
@@ -65,7 +65,7 @@ test('a caller that hangs up has learned nothing, or its guess counts', async ()
   assert.equal(lines.length, 1);
 });
 
-test('guesses on many connections delay neither other users, nor new connections once they have failed', async () => {
+test('password guesses on many connections do not delay other users, or new connections once the guesses have failed', async () => {
   const { logIn } = withUsers();
   const guess = () =>
     Promise.all(Array.from({ length: 20 }, (_, port) => logIn('root', 'wrong', from(port))));

@@ -12,7 +12,7 @@ import { TestCall } from './support.js';
 const ALICE = { user: 'alice', revision: 9 };
 const CALL = new TestCall({ remainingMs: 1_000 });
 
-test('the log contains the digest of a token, by which every member finds its user', async () => {
+test('the log contains the digest of a token, which every member uses to find its user', async () => {
   const member = new FakeMember();
   const tokens = new SimpleTokens(member);
   const { token } = await tokens.issue(ALICE, CALL);
@@ -40,7 +40,7 @@ test('reports the errors of the member', async () => {
   await assert.rejects(async () => tokens.verify('other', CALL), { code: 'MEMBER_NO_LEADER' });
 });
 
-test('unknown tokens share their linearizable reads, but none that began before they arrived', async (t) => {
+test('checks of unknown tokens share a linearizable read, but never one that began before they arrived', async (t) => {
   const member = new FakeMember();
   const { mock } = t.mock.method(member, 'linearizableRead');
   const tokens = new SimpleTokens(member);

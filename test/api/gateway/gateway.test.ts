@@ -185,7 +185,7 @@ test('rejects a body that is too large before it is complete', async () => {
   );
 });
 
-test('a call is cancelled when its client disconnects, also one that has sent several requests at once', async () => {
+test('a call is cancelled when its client disconnects, even if it has sent several requests at once', async () => {
   const events: string[] = [];
   const wait: UnaryHandler = (_request, context) => {
     events.push('call');
@@ -331,7 +331,7 @@ test('a call that was executed never gets "too many requests", however large its
   assert.ok(text.length > 4_000_000);
 });
 
-test('unfinished bodies and headers are evicted for a new client', async (t) => {
+test('unfinished bodies and headers are evicted to make room for a new client', async (t) => {
   // Input that waited for a later turn would be charged besides the body. The new client would then
   // hold more than an eighth of the budget, and not be spared.
   stopTime(t);

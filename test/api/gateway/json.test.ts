@@ -14,7 +14,7 @@ const encode = (method: string, json: string) =>
 const converted = (method: string, json: string): string =>
   [...toJson(methodAt(method).request, encode(method, json))].join('');
 
-test('every method has a path in the JSON gateway, except Repair, RangeStream and those of gRPC', () => {
+test('every method has a path in the JSON gateway, except Repair, RangeStream and the standard gRPC methods', () => {
   const withoutPath = [...METHODS.values()].filter(
     ({ http, service }) => http.length === 0 && !/^(grpc|raftkv\.(raft|join))\./.test(service),
   );
@@ -95,7 +95,7 @@ test('rejects JSON that would take too long, and values that are too deep or too
   assert.throws(() => converted('KV/Txn', nested));
 });
 
-test('a request means the same as for another implementation of protobuf', () => {
+test('a request is parsed in the same way as by another protobuf implementation', () => {
   const method = protoMethods.get('/etcdserverpb.KV/Txn');
   assert.ok(method);
   const bytes = fc.uint8Array({ maxLength: 4 }).map((one) => Buffer.from(one));

@@ -41,7 +41,7 @@ test('files are sent again only if they have changed', async () => {
   assert.equal((await fetch(`${base}/console/main.js`, { headers })).status, 304);
 });
 
-test('rejects other methods than GET and HEAD', async () => {
+test('rejects methods other than GET and HEAD', async () => {
   assert.equal((await fetch(`${base}/console`, { method: 'POST' })).status, 405);
   assert.equal((await fetch(`${base}/console`, { method: 'HEAD' })).status, 200);
 });

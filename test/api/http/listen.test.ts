@@ -106,7 +106,7 @@ test('a new connection waits for its turn', async (t) => {
   await once(socket, 'data');
 });
 
-test('goes on serving after input of an unknown protocol, and after connections were reset without input', async () => {
+test('keeps serving after input of an unknown protocol, and after connections were reset without input', async () => {
   const { hostAndPort } = await serve();
   assert.match(await converse(hostAndPort, '\0\x01\x02\x03\xff'), /^HTTP\/1\.1 400 /);
   assert.ok(await converse(hostAndPort, 'PRI \r\n\r\nno HTTP/2 either\r\n\r\n'));
@@ -207,7 +207,7 @@ test('a user with a call on each connection does not keep another user out', asy
   assert.equal(connections.refused, 3);
 });
 
-test('new connections replace no idle one of a user who has few', async () => {
+test('new connections do not replace an idle connection of a user who has few connections', async () => {
   const { hostAndPort, watch } = await limitedPort();
   const alice = await watch('alice');
   alice.write(frame(RST_STREAM, 0, 1, Buffer.alloc(4)));

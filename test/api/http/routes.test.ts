@@ -96,7 +96,7 @@ for (const [state, path, status, text] of [
   });
 }
 
-test('/version returns an etcd version, and the header Server that of raftkv', async () => {
+test('/version returns an etcd version, and the Server header has the raftkv version', async () => {
   const response = await fetch(`http://${hostAndPort}/version`);
   assert.equal(response.headers.get('content-type'), 'application/json');
   assert.equal(response.headers.get('server'), 'raftkv/1.2.3');

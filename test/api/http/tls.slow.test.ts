@@ -191,7 +191,7 @@ test('the client rejects a server with an untrusted certificate or one for anoth
   assert.equal(await ask(port, { ...files, insecureSkipVerify: true }), '3.7.1');
 });
 
-test('rejects a client without TLS on a TLS port, and one with TLS on a port without', async () => {
+test('rejects a client without TLS on a TLS port, and one with TLS on a plaintext port', async () => {
   const { port, lines } = await secured();
   assert.match(
     await ask(port, null, '127.0.0.1', 'http://'),
@@ -238,7 +238,7 @@ test('accepts only the configured TLS versions and cipher suites', async () => {
   assert.equal(same instanceof Object && same.getCipher().name, ciphers);
 });
 
-test('serves HTTP/1.1 to HTTPS clients, also if they offer HTTP/2 too', async () => {
+test('serves HTTP/1.1 to HTTPS clients, even if they offer HTTP/2 too', async () => {
   const { port } = await secured({ requiresClientCertificate: false });
   for (const ALPNProtocols of [undefined, ['http/1.1'], ['h2', 'http/1.1']]) {
     const socket = await handshake(port, ALPNProtocols ? { ALPNProtocols } : {});

@@ -86,13 +86,17 @@ test('fails at the start and names the file when it cannot be written', async ()
   await assert.rejects(AuditLog.open(options), { code: 'AUDIT_BAD_FILE', message });
 });
 
-test('a full disk is logged, and keeps nobody from closing', needs('/dev/full'), async () => {
-  const path = join(folder, 'full.log');
-  symlinkSync('/dev/full', path);
-  const lines: LogLine[] = [];
-  const log = await AuditLog.open({ path, member: 'n1', logger: recordingLogger(lines) });
-  log.record({ number: 1 });
-  await until('it is logged', () => lines.length > 0);
-  assert.equal(lines[0]?.message, 'audit log cannot be written');
-  await log.close();
-});
+test(
+  'a full disk is logged, and does not prevent closing the audit log',
+  needs('/dev/full'),
+  async () => {
+    const path = join(folder, 'full.log');
+    symlinkSync('/dev/full', path);
+    const lines: LogLine[] = [];
+    const log = await AuditLog.open({ path, member: 'n1', logger: recordingLogger(lines) });
+    log.record({ number: 1 });
+    await until('it is logged', () => lines.length > 0);
+    assert.equal(lines[0]?.message, 'audit log cannot be written');
+    await log.close();
+  },
+);

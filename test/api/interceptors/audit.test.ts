@@ -58,7 +58,7 @@ test('records user, address, certificate and outcome of a call', async () => {
   assert.equal((await record('KV/Put', put('b'), new TestCall({ caller: TRUSTED })))?.user, '');
 });
 
-test('records administrative calls, with the level all also writes, and every rejected call', async () => {
+test('records administrative calls and every rejected call, and also writes at the level "all"', async () => {
   const [changes, all] = [auditing({ level: 'changes' }), auditing()];
   const recorded = async ({ record }: typeof all, methods: readonly string[]) => {
     const found: string[] = [];

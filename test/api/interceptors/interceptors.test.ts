@@ -42,7 +42,7 @@ function calling(options: Parameters<typeof intercepting>[0] = {}) {
   return { ...all, outcome, open };
 }
 
-test('each method is open to those that its access option names', async () => {
+test('each method admits the callers that its access option names', async () => {
   const { outcome } = calling();
   const [nobody, denied] = ['user name is empty', 'permission denied'];
   for (const [methods, ...expected] of [
@@ -77,7 +77,7 @@ test('each method is open to those that its access option names', async () => {
   }
 });
 
-test('finds the caller in the token or the certificate, or knows it from the start', async () => {
+test('identifies the caller by its token or certificate, unless the caller is already known', async () => {
   const { outcome, member } = calling();
   for (const [call, expected] of [
     [{ metadata: { authorization: 'Bearer  alice' } }, 'ok alice'],
@@ -118,7 +118,7 @@ test('calls wait while the member has to apply a change of users, and share thei
   assert.deepEqual(await Promise.all(waiting), ['ok root', 'ok alice', 'ok bob', 'ok root']);
   assert.equal(mock.callCount(), 2);
 
-  // A handler that begins late would never hear of the cancellation, and could keep a lock.
+  // A handler that begins late would never learn of the cancellation, and could keep a lock.
   const contexts = [withToken('root'), withToken('root')];
   const cancelled = contexts.map((context) => call(PUT, context));
   for (const context of contexts) context.cancel();

@@ -140,8 +140,8 @@ test('accepts 128 operations in a transaction', async () => {
   assert.deepEqual(await call(client, TXN, { success }), { header });
 });
 
-// Clients decide by these whether to repeat a write. test/compare checks the errors that a request
-// can cause in a healthy cluster.
+// Clients use these errors to decide whether to repeat a write. test/compare checks the errors that
+// a request can cause in a healthy cluster.
 test('failures of the cluster have the status and the text of etcd', async () => {
   for (const [code, status, text] of [
     ['MEMBER_TIMEOUT', Status.UNAVAILABLE, 'request timed out'],

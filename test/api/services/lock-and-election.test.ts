@@ -57,7 +57,7 @@ async function start(t: TestContext) {
   return { member, channel, call, lock, lockElsewhere, unlock, queue, queued };
 }
 
-test('the key of a lock names its lease. Without one it gets a lease of 60 seconds', async (t) => {
+test('the key of a lock names its lease, and a call without a lease gets one of 60 seconds', async (t) => {
   const { member, call, lock } = await start(t);
   assert.equal(await lock(1n), 'q/1', 'its owner gets it again');
   await member.leases.grant(3600, -17n);
@@ -67,7 +67,7 @@ test('the key of a lock names its lease. Without one it gets a lease of 60 secon
   assert.equal((await member.leases.timeToLive(lease, false)).grantedTtlSeconds, 60);
 });
 
-test('waiting calls get the lock in order, also after a compaction', async (t) => {
+test('waiting calls get the lock in order, even after a compaction', async (t) => {
   const { member, call, lock, unlock, queued } = await start(t);
   const second = call(LockService.Lock, { name, lease: 2n });
   await queued('q/1 q/2');
@@ -95,7 +95,7 @@ test('a cancelled call removes its key, and does not let the next one get the lo
 });
 
 for (const when of ['before', 'after']) {
-  test(`a call that begins ${when} one with the same lease is cancelled gets a key that stays`, async (t) => {
+  test(`a call that begins ${when} another call with the same lease is cancelled keeps its key`, async (t) => {
     const { member, lock, unlock, queue, queued } = await start(t);
     const cancel = new AbortController();
     const abandoned = assert.rejects(lock(2n, cancel.signal));
@@ -238,7 +238,7 @@ test('ends a wait for a key when the user loses the permission to read it', asyn
   assert.deepEqual([member.hub.size, member.authListeners], [0, listeners]);
 });
 
-test('a request of a recipe reaches its handler in the same turn, as a request of the caller', async () => {
+test('a request that a recipe makes reaches its handler in the same turn, on behalf of the caller', async () => {
   const { member } = await watchedMember();
   const { table, seen } = testTable();
   const services = new LocalServices([table], 1024, silentLogger);

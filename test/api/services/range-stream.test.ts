@@ -35,7 +35,7 @@ async function start(t: TestContext) {
 
 const keyOf = (n: number): string => `k${String(n).padStart(5, '0')}`;
 
-/** The order of the values is not that of the keys. */
+/** The values sort in a different order than the keys. */
 async function fill(member: Member): Promise<void> {
   for (let n = 0; n < KEYS; n++) {
     await put(member, keyOf(n), Buffer.alloc(VALUE_BYTES, String(KEYS - n)));

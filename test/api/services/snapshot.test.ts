@@ -71,7 +71,7 @@ test('waits for a slow client, and closes the backup when the client cancels', a
   assert.equal(stream.ended, undefined);
 });
 
-test('permits eight concurrent snapshots, but not all of one user', async () => {
+test('permits eight concurrent snapshots, but not all for the same user', async () => {
   const member = new FakeMember();
   member.backupChunks = await backupWith(1);
   const handler = snapshotHandler(member, silentLogger);

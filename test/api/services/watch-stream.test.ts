@@ -334,7 +334,8 @@ for (const ending of ['cancelled', 'compacted']) {
   test(`a stream continues when a watch is ${ending} between two fragments`, async () => {
     const { member, stream, create, ask } = await withKeys();
     member.remove('k', 'l');
-    // It begins in the past: a watch that was up to date would keep its history.
+    // The watch starts at a past revision, because a watch that was up to date would keep its
+    // history.
     create({ ...ALL_KEYS, fragment: true, start_revision: 3002 });
     create({});
     stream.isRead = false;
@@ -365,7 +366,7 @@ test('without fragment a large revision is one response, before later events and
   );
 });
 
-test('builds a whole response when the budget has room for it', async () => {
+test('builds an unfragmented response when the budget has room for it', async () => {
   const { member, open } = await withKeys(17, 'v'.repeat(1024 * 1024));
   const [first, gone, last] = [0, 0, Infinity].map((roomBytes) => {
     const opened = open();
@@ -387,7 +388,7 @@ test('builds a whole response when the budget has room for it', async () => {
   );
 });
 
-test('a client without room for a small whole response does not delay those of others', async () => {
+test('a client without room for a small unfragmented response does not delay the responses of other clients', async () => {
   const { member, open } = await withKeys(TURN_CHANGES + 1, 'v');
   const streams = [0, Infinity].map((roomBytes) => {
     const { stream, create } = open();
@@ -400,7 +401,7 @@ test('a client without room for a small whole response does not delay those of o
   await until('the other client is served', () => streams[1]?.sent.length === 1);
 });
 
-test('a client that has not read its responses does not delay the whole ones of others', async () => {
+test('a client that has not read its responses does not delay the unfragmented responses of other clients', async () => {
   const { member, open } = await withKeys(MANY_KEYS, 'v'.repeat(100));
   const [blocked, other] = [open(), open()];
   for (const { create } of [blocked, other]) create({ ...ALL_KEYS, prev_kv: true });
@@ -408,7 +409,7 @@ test('a client that has not read its responses does not delay the whole ones of 
   blocked.stream.roomBytes = 0;
   member.catchUp();
   await settle();
-  // As an embedded node that is blocked, which is never evicted for it.
+  // This client acts like a blocked embedded node, which is never evicted for not reading.
   blocked.stream.roomBytes = -1;
   blocked.stream.drain();
   await until('the other client is served', () => other.stream.sent.length === 1);

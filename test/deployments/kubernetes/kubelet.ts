@@ -13,7 +13,7 @@ import { prepareVolumes } from './pod-setup.js';
 /** The zone of each node. Most are in one, so that pods do not spread by chance. */
 const ZONES = [...'aaaaaabc'];
 const RETRY_MS = 1000;
-/** Before the restart of a container that has failed. */
+/** The delay before a failed container restarts. */
 const BACK_OFF_MS = 5000;
 const ENDED_BY_SIGTERM = 143;
 
@@ -87,7 +87,7 @@ export class PodWorker {
     return this.#container.exited;
   }
 
-  /** The container ends, and nobody reports it until `meanwhile` has ended. */
+  /** The container ends, but the kubelet does not report it until `meanwhile` has ended. */
   async failNode(meanwhile: () => Promise<void>): Promise<void> {
     const outage = this.kill().then(meanwhile);
     this.#nodeRuns = Promise.allSettled([outage]).then(() => void (this.#isKilled = false));

@@ -13,7 +13,7 @@ export interface ApiObject {
     readonly deletionTimestamp?: string;
     readonly deletionGracePeriodSeconds?: number;
   };
-  /** Of a secret or a ConfigMap. */
+  /** The content of a Secret or a ConfigMap. */
   readonly data?: Texts;
 }
 

@@ -33,7 +33,7 @@ export const HISTORIES: readonly History[] = [
     firing: { 600: [], 1000: [], 1285: [], 1295: ['RaftkvBackupOld'] },
   },
   {
-    title: 'the cluster returns from a backup, and an operator acknowledges it',
+    title: 'the cluster is restored from a backup, and an operator acknowledges it',
     series: { 'raftkv_automatic_restore_timestamp_seconds{}': '0x10 600x20 0x20' },
     firing: { 5: [], 15: ['RaftkvRestored'], 40: [] },
   },
@@ -73,7 +73,7 @@ export const HISTORIES: readonly History[] = [
     firing: { 25: [], 30: [] },
   },
   {
-    title: 'a leader discovers a second cluster, and later finds damaged data',
+    title: 'a leader discovers split brain, and later finds damaged data',
     series: { 'raftkv_second_cluster{}': '0 1 0 0', 'raftkv_data_damaged{}': '0 0 1 0' },
     firing: { 1: ['RaftkvSecondCluster'], 2: ['RaftkvDataDamaged'], 3: [] },
   },

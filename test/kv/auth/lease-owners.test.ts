@@ -35,7 +35,7 @@ function grant({ driver }: AuthDriver, ids: readonly number[], maxLeasesPerUser 
 const leasesOf = ({ driver }: AuthDriver) =>
   [...driver.machine.leases.all()].map(({ id, owner }) => `${id} ${owner}`);
 
-test('each user has its own limit of leases, also after a restart', async () => {
+test('each user has its own limit of leases, even after a restart', async () => {
   const before = await withUsers();
   assert.equal(grant(before.as('ann'), [1, 2, 3, 2]), 'done done TOO_MANY_LEASES LEASE_EXISTS');
   assert.equal(grant(before.as('bob'), [4]), 'done');

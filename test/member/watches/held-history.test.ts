@@ -54,7 +54,7 @@ async function compactedDuringDeletion(t: TestContext, laterPuts: number) {
 }
 
 for (const puts of [0, 3]) {
-  test(`a watch that was up to date misses nothing of a compaction ${puts} puts later`, async (t) => {
+  test(`a watch that was up to date misses no event when a compaction follows ${puts} puts later`, async (t) => {
     const { member, reader, watch, read, isRemoved } = await compactedDuringDeletion(t, puts);
     Member.inspect(member).applier.kv.compactionStep(Infinity);
     read(Infinity);

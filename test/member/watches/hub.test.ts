@@ -111,7 +111,7 @@ test('reads a limited part of history per turn, and alternates between watches',
   assert.ok(far.listener.received.length <= 2000);
 });
 
-test('sends nothing after cancel(), also when the listener calls it', async () => {
+test('sends nothing after cancel(), even when the listener calls it', async () => {
   const { put, watch, catchUp } = await start();
   const { listener, watch: cancelled } = watch({ key: 'a' });
   cancelled.cancel();

@@ -117,7 +117,7 @@ const step = fc.oneof(
       kind: fc.constant('watch' as const),
       key,
       rangeEnd: fc.constantFrom('', '\0', 'b', 'd'),
-      /** 0: from now on; else so far from the current revision. */
+      /** 0 means from now on. Any other value is the distance from the current revision. */
       offset: fc.integer({ min: -15, max: 5 }),
       prevKv: fc.boolean(),
       noPut: fc.boolean(),
@@ -250,7 +250,7 @@ class WatchSimulation {
       if (!request.prevKv || isCreation) {
         assert.equal(before, null);
       }
-      // Compacted meanwhile: then it may be missing, but never wrong.
+      // If it was compacted meanwhile, it may be missing, but it is never wrong.
       else if (before !== null || revision - 1 >= this.driver.machine.compactRevision) {
         assert.equal(before, asItWas);
       }
@@ -269,10 +269,7 @@ class WatchSimulation {
   }
 }
 
-/**
- * No key twice in one txn: what a txn does to one key is its own test's affair
- * (test/kv/change-log.test.ts).
- */
+/** No txn changes a key twice, because test/kv/change-log.test.ts covers that case. */
 function apart(writes: readonly Write[]): Write[] {
   return writes.some(({ kind }) => kind === 'remove')
     ? writes.slice(0, 1)

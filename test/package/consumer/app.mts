@@ -1,4 +1,4 @@
-// Checked by package.test.ts in a project of its own: all three doors of the package, in
+// Checked by package.test.ts in a project of its own: all three entry points of the package, in
 // TypeScript.
 import { type EmbeddedNode, type Entry, startNode } from 'raftkv';
 import { connect, type ConnectOptions, type Coordinator } from 'raftkv/client';

@@ -58,8 +58,8 @@ export class Cluster {
   }
 
   /**
-   * Simulates a power failure. The first `written` unfinished writes are on disk. Nothing that the
-   * process waits for ever happens.
+   * Simulates a power failure. The first `written` unfinished writes are on disk. Everything that
+   * the process waits for stays pending forever.
    */
   crash(member: Member, written = 0): void {
     this.network.disconnect(member);

@@ -32,7 +32,7 @@ function each(run: (member: Member, scene: Scene) => unknown): Command {
   return async (scene) => {
     for (const member of findMembers(scene.cluster, scene.words)) {
       const running = run(member, scene);
-      // Without a promise, all members are affected at the same moment.
+      // If the command returns no promise, all members are affected at the same moment.
       if (running instanceof Promise) await running;
     }
   };

@@ -38,7 +38,7 @@ type Position = Record<'index' | 'term', number>;
 
 const formatPosition = ({ index, term }: Position) => `${index}@${term}`;
 
-/** The words that describe each kind of request or reply. Those that are false are left out. */
+/** The words that describe each kind of request or reply. Words that are false are left out. */
 type Words<Part extends 'args' | 'reply'> = {
   [Name in keyof Rpcs]?: (content: Rpcs[Name][Part]) => (string | false)[];
 };

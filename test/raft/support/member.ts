@@ -31,7 +31,7 @@ export class Member {
   readonly draws: number[] = [];
   /** Handles requests that followers forward to it as the leader. */
   onForwardedRequest: NonNullable<RaftPorts['onForwardedRequest']> = async () => undefined;
-  /** Returns the disk to its last snapshot. */
+  /** Rolls the disk back to its last snapshot. */
   rollBack = (): void => assert.fail('the disk has no snapshot');
   #drawn = 0;
 

@@ -9,7 +9,7 @@ import { ADMIT_TIMEOUT_MS } from '../../../src/transport/join.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
-/** So few that replicas often get the former address of another one. */
+/** There are so few addresses that replicas often get the former address of another one. */
 const URLS = Array.from({ length: 16 }, (_, number) => `http://10.0.0.${number + 1}:2380`);
 const STAGING_URLS = URLS.map((url) => url.replace('10.0.0.', '10.0.1.'));
 
@@ -43,7 +43,8 @@ export class Addresses {
   assign(replica: Replica, addressChange = this.world.profile.addressChange): void {
     if (replica.url === '' || this.#random.chance(addressChange)) {
       this.release(replica);
-      // A clone at the listed address of its original could not be told from that original.
+      // A clone at the listed address of its original could not be distinguished from that
+      // original.
       const urls = replica.environment === 'production' ? URLS : STAGING_URLS;
       replica.url = this.#random.pick(urls.filter((url) => !this.#owners.has(url)));
       this.#owners.set(replica.url, replica);

@@ -6,7 +6,7 @@ import type { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
 /**
- * No leader can know at once that a member has failed or recovered. Its latest evidence may be so
+ * No leader can know at once that a member has failed or recovered. Its latest evidence may be this
  * many election timeouts old, and older if the network has delayed it.
  */
 const UNNOTICED_TIMEOUTS = 1.5;
@@ -29,7 +29,7 @@ export function checkChange(
   const isStepOfVoters = textOf(before) !== textOf(after);
   const isRemoved = (id: MemberId) => cluster.removedByHand.has(id) && !members.includes(id);
   const isByHand = world.profile.isStatic || before.voters.some(isRemoved);
-  // The second half of a joint change has no choice, and only drops a condition.
+  // The second half of a joint change is predetermined, and only removes a condition.
   if (!isStepOfVoters || isByHand || before.outgoingVoters) return;
   world.count('change: of the voters');
   const describe = (problem: string): string => {
@@ -45,7 +45,7 @@ export function checkChange(
   const isOdd = length % 2 === 1;
   assertInvariant(isOdd, 'number of voters', describe('their number is even'));
   const isLeft = before.voters.some((id) => cluster.processes.get(id)?.isLeaving);
-  // An even number, which a person has left behind, falls by one.
+  // An even number of voters, which an operator has left behind, decreases by one.
   const isEnough = isLeft || length >= Math.min(before.voters.length, ...world.askedVoters) - 1;
   assertInvariant(isEnough, 'number of voters', describe('nobody has asked for fewer'));
 

@@ -15,7 +15,7 @@ import type { Connections } from './connections.js';
 import type { Replica } from './replica.js';
 import type { World } from './world.js';
 
-/** What discovery has shown to a replica: the others, each with the member that it had then. */
+/** What discovery has shown to a replica: the others, each with its member at that time. */
 type Sight = ReadonlyMap<Replica, MemberProcess | null>;
 
 /**
@@ -76,12 +76,12 @@ export class Cluster {
   readonly invariants: Invariants;
   readonly oracle: Oracle;
   readonly processes = new Map<bigint, MemberProcess>();
-  /** Those that have started as one of its first voters, with their last sight before that. */
+  /** The replicas that have started as its first voters, with what they had last discovered. */
   readonly initialMembers = new Map<Replica, Sight>();
   readonly #first: Configuration;
   readonly firstRevision: number;
   readonly removedByHand = new Set<bigint>();
-  /** Of the backup that it was restored from. 0: it began empty. */
+  /** The revision of the backup that it was restored from, or 0 if it began empty. */
   backupRevision = 0;
   /** The cluster that a repair has replaced by this one, and the reverse. */
   parent: Cluster | null = null;
@@ -107,7 +107,9 @@ export class Cluster {
     return this.child?.latestDescendant ?? this;
   }
 
-  /** Also a parent that was only cut off, and has gone on, must stay below the first revision. */
+  /**
+   * Even a parent that was only cut off, and has kept serving, must stay below the first revision.
+   */
   checkRaise(): void {
     const used = this.parent?.oracle.model.revision ?? 0;
     const text = `a repair begins at revision ${this.firstRevision}, after ${used}`;
@@ -145,14 +147,14 @@ export class Cluster {
  * changes.
  */
 export class Clusters {
-  /** Those that have committed an entry, in this order. */
+  /** The clusters that have committed an entry, in the order of their first commits. */
   readonly established: Cluster[] = [];
   readonly #all = new Map<bigint, Cluster>();
   readonly #sights = new Map<Replica, Sight>();
 
   constructor(private readonly world: World) {}
 
-  /** Those of which a replica has entries. No replica gives them up. */
+  /** The clusters of which a replica has entries. No replica abandons them. */
   get withData(): Cluster[] {
     return [...this.#all.values()].filter(({ remaining, firstIndex }) =>
       remaining.some(({ disk }) => disk.lastIndex > firstIndex),
@@ -228,8 +230,8 @@ export class Clusters {
   }
 
   /**
-   * A second cluster is right only if discovery has hidden the first one from its initial members,
-   * or if all data of the first one are gone.
+   * A second cluster (split brain) is acceptable only if discovery has hidden the first one from
+   * its initial members, or if all data of the first one are gone.
    */
   #checkBootstrap(cluster: Cluster, earlier: Cluster): void {
     const { remaining } = earlier;

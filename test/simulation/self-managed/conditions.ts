@@ -29,7 +29,7 @@ export class Condition {
   }
 }
 
-/** Completes no operation while it hangs. Its process goes on, and answers heartbeats. */
+/** Completes no operation while it hangs. Its process keeps running, and answers heartbeats. */
 export class HangingDisk extends SimDisk {
   constructor(
     private readonly hang: Condition,

@@ -80,7 +80,7 @@ export const FAULTS = {
     const [sender, receiver] = strike.random.shuffle([strike.target, other]);
     strike.cut((from, to) => from === sender && to === receiver);
   },
-  /** The leader and the learners do not hear that a transfer of the leadership has succeeded. */
+  /** The leader and the learners do not learn that a transfer of the leadership has succeeded. */
   'deposed leader'(strike) {
     const { world, random } = strike;
     const { leader } = world;
@@ -104,7 +104,7 @@ export const FAULTS = {
     world.misconfigured ??= { replica: target, voters: random.pick(VOTER_COUNTS) };
     strike.crash(world.misconfigured.replica);
   },
-  /** The replica runs on, and must return as a new member. */
+  /** The replica keeps running, and must return as a new member. */
   'removal by hand'({ world, target }) {
     const id = target.process?.id;
     const leader = world.leader?.process;

@@ -98,7 +98,7 @@ export class Ledger {
     );
   }
 
-  /** Call it when the world has calmed down, and no client writes. */
+  /** Call it when the faults have ended, and no client writes. */
   async checkEnd(): Promise<void> {
     const { world } = this;
     const answers = await world.finish(

@@ -60,7 +60,7 @@ const mutations: readonly Mutation[] = [
     mutate: (member) => (member.selfManagement.handOver = async () => undefined),
   },
   {
-    name: 'a leader that takes silent members for alive',
+    name: 'a leader that considers unresponsive members alive',
     violates: 'live majority',
     profile: { replicas: 6, faults: { death: 700 }, deploys: ['rolling restart'] },
     mutate(member) {
@@ -100,7 +100,7 @@ const mutations: readonly Mutation[] = [
     },
   },
   {
-    name: 'a leader that takes the read of a learner for a confirmation, as that of a voter',
+    name: 'a leader that counts the read of a learner as a confirmation, like the read of a voter',
     violates: 'linearizability',
     profile: { replicas: 4, faults: { 'deposed leader': 1_500 } },
     mutate(member) {

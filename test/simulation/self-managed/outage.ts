@@ -25,9 +25,9 @@ export const AFFLICTIONS = {
 } satisfies Record<string, (world: World, replica: Replica) => void>;
 
 /**
- * Afflicts a zone or some replicas, in a world without other faults. If the others are a majority,
- * they must go on. Otherwise no member may call the cluster healthy. The caller heals the world
- * afterwards.
+ * Causes an outage of a zone or some replicas, in a world without other faults. If the others are a
+ * majority, they must keep serving. Otherwise no member may call the cluster healthy. The caller
+ * heals the world afterwards.
  */
 export async function runOutage(world: World): Promise<void> {
   const { scheduler, clusters, profile } = world;

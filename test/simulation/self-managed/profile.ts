@@ -17,12 +17,15 @@ const DEFAULTS = {
   hasBackups: false,
   /** The data directories end with their processes. */
   isTemporary: false,
-  /** With `isTemporary`: they end only when their members have left, as without `dataDir`. */
+  /**
+   * With `isTemporary`, the directories end only when their members have left, as without
+   * `dataDir`.
+   */
   keepsFiles: false,
   /** Probability that a replica has another address after a restart. */
   addressChange: 0,
   discovery: {
-    /** A result shows the addresses of up to this time ago. */
+    /** A discovery result can be this much out of date. */
     maxAgeMs: 0,
     /** Probability that a result lacks an address, and that there is no result. */
     omission: 0,
@@ -38,13 +41,16 @@ const DEFAULTS = {
   },
   network: perfectNetwork,
   disk: { writeMs: 0.1, syncMs: 1 },
-  /** How long a deploy waits for readiness. A limit is a fault: it can cost the majority. */
+  /**
+   * How long a deploy waits for readiness. A limit counts as a fault, because it can cost the
+   * majority.
+   */
   readyWithinMs: Infinity,
   /** Probability that one of the faults follows a step of a bootstrap or of a change at once. */
   ambush: 0,
   /** Faults destroy data even if the majority is lost with them. */
   isReckless: false,
-  /** How long deploys and faults begin. */
+  /** The time during which new deploys and faults begin. */
   faultsMs: 6_000,
 };
 

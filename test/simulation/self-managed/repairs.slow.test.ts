@@ -24,7 +24,7 @@ test(`${SEEDS} seeds with repairs end with one cluster and higher revisions`, as
   );
 });
 
-test('the simulator detects old members that go on after a repair', async () => {
+test('the simulator detects old members that keep serving after a repair', async () => {
   const mutate: WorldOptions['mutate'] = (member) =>
     override(member, 'leave', (leave) => (reason) => {
       if (reason.code !== 'MEMBER_REPLACED') leave(reason);
@@ -37,5 +37,5 @@ test('the simulator detects old members that go on after a repair', async () => 
 test('a repaired static member starts although a peer has missed its first start', () =>
   runRepairSeed({ seed: 194 }));
 
-test('a repaired member with damaged data keeps them while only its former cluster has a leader', () =>
+test('a repaired member with damaged data keeps the data while only its former cluster has a leader', () =>
   runRepairSeed({ seed: 347 }));

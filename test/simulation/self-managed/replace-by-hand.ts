@@ -6,9 +6,9 @@ import type { World } from './world.js';
 
 /**
  * The operator of a static cluster, after all faults. As the runbook says, it removes each member
- * that has lost its data, adds each machine that is no member as a learner, and promotes that.
+ * that has lost its data, adds each machine that is not a member as a learner, and promotes it.
  *
- * It never stops a member. So those of a former timeline must end by themselves.
+ * It never stops a member. So the members of a former timeline must end by themselves.
  */
 export async function replaceByHand(world: World, latest: () => Cluster): Promise<void> {
   const random = world.random.fork('replacements');

@@ -32,7 +32,7 @@ import type { World } from './world.js';
 
 /** The wall clock at the start of the simulation. */
 const EPOCH_MS = 1.8e12;
-/** When a supervisor starts a process again that has failed. */
+/** The delay before a supervisor restarts a failed process. */
 const RESTART_MS = 1_000;
 
 /**
@@ -50,10 +50,10 @@ export class Replica extends Machine {
   isDoomed = false;
   /** Nothing starts it until the world is healed. */
   isHeldDown = false;
-  /** Empty: it has none. */
+  /** The zone of the replica, or empty if it has none. */
   zone: string;
   readonly diskHang: Condition;
-  /** In its `--restore-from`. */
+  /** The backups in its `--restore-from`. */
   readonly backups: readonly Backup[];
   /** The ids of the clusters with entries that it has waited for, since it has its disk. */
   readonly seenClusters = new Set<bigint>();

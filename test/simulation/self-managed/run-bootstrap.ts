@@ -6,7 +6,7 @@ import { calm, drawProfile, type Profile } from './profile.js';
 import { recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';
 
-/** They destroy no data, and hide no address. So they never excuse a second cluster. */
+/** These faults destroy no data and hide no address, so they never justify split brain. */
 const BOOTSTRAP_FAULTS: (keyof Profile['faults'])[] = [
   'crash',
   'crash of a replica that is not ready',

@@ -26,7 +26,7 @@ const CLEAR_STATIC_ERRORS = [
   'STORAGE_OTHER_MEMBER',
 ];
 
-/** What an operator has at hand. */
+/** What is available to an operator. */
 interface Operator {
   readonly world: World;
   readonly random: SeededRandom;
@@ -37,7 +37,7 @@ interface Operator {
 }
 
 const MISTAKES = {
-  /** The machines return to snapshots of the same moment, or of different ones. */
+  /** The machines are rolled back to snapshots of the same moment, or of different ones. */
   rollback(operator) {
     const moment = operator.random.below(2 ** 16);
     const isSameMoment = operator.random.chance(0.6);
@@ -58,7 +58,7 @@ const MISTAKES = {
     for (const original of someMachines(operator)) clone(operator, original, environment);
   },
   'clone in production': (operator) => clone(operator, someMachines(operator)[0]!, 'production'),
-  /** The member is only cut off, and the others go on. */
+  /** The member is only cut off, and the others keep serving. */
   async 'repair at the wrong member'(operator) {
     const { world, random, ledger } = operator;
     const [target] = someMachines(operator) as [Replica];
@@ -147,7 +147,7 @@ export async function runMistakesSeed(
     const isAskedFor = ['MEMBER_STOPPED', 'MEMBER_REPLACED'].includes(code);
     // A server opens its ports for clients when its member has published its incarnation.
     const isServing = member.consensus.isVoter && member.isPublished && ledger.hasServed(member);
-    // Nothing tells a clone in the same environment from its original.
+    // Nothing distinguishes a clone in the same environment from its original.
     const isExcused = isAskedFor || made.includes('clone in production');
     const text = `${member.options.name} has served, and stops: ${message}`;
     assertInvariant(!isServing || isExcused, 'serving majority', text);
@@ -245,7 +245,7 @@ function stopForAWhile({ world, random }: Operator, replica: Replica): void {
   });
 }
 
-/** Of all disks, and a backup of any member. */
+/** Takes snapshots of all disks, and a backup of any member. */
 function takeSnapshots({ world, random, snapshots, backups }: Operator): void {
   for (const [{ volume }, images] of snapshots) images.push(volume.image());
   void request(world, random.pick(world.replicas), async (member) => {

@@ -9,7 +9,7 @@ import type { Replica } from './replica.js';
 import { recovers } from './run-seed.js';
 import { World, type WorldOptions } from './world.js';
 
-/** They destroy no data, and hide no address. So only a repair begins a second cluster. */
+/** These faults destroy no data and hide no address, so only a repair begins a second cluster. */
 const REPAIR_FAULTS: (keyof Profile['faults'])[] = [
   'crash',
   'crash of a replica that is not ready',
@@ -42,9 +42,9 @@ function drawRepair(random: SeededRandom): Profile {
 }
 
 /**
- * Runs one seed in which a cluster, static or self-managed, loses its majority, for good or for a
- * while, and an impatient operator repairs it whenever a member agrees. In the end all replicas
- * must serve the last timeline, at revisions above those of all earlier ones.
+ * Runs one seed in which a cluster, static or self-managed, loses its majority, permanently or
+ * temporarily, and an impatient operator repairs it whenever a member agrees. In the end all
+ * replicas must serve the last timeline, at revisions above those of all earlier ones.
  *
  * @throws InvariantViolation
  */

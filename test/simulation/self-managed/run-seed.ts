@@ -103,7 +103,7 @@ function flawOfVoters(world: World, { configuration }: Cluster): string | null {
   const { voters, outgoingVoters } = configuration;
   const settings = leader?.serving && Member.inspect(leader.serving).context.kv().settings;
   const wanted = profile.isStatic ? profile.voters : (settings?.voters ?? 0);
-  // A cluster with one member takes its option for that of all.
+  // A cluster with one member treats the option of that member as the option of all members.
   const isAskedFor =
     askedVoters.has(wanted) || (askedVoters.has(1) && wanted === misconfigured?.voters);
   // If the options differ when a cluster records its first setting, it keeps its present number of

@@ -15,7 +15,7 @@ async function startWorld(profile: Partial<Profile> = {}): Promise<World> {
   return world;
 }
 
-test('a leader whose heartbeats arrive and whose entries are lost gives way', async () => {
+test('a leader whose heartbeats arrive but whose entries are lost is replaced', async () => {
   const world = await startWorld();
   const former = world.leader as Replica;
   AFFLICTIONS['large messages lost'](world, former);
@@ -25,7 +25,7 @@ test('a leader whose heartbeats arrive and whose entries are lost gives way', as
   assert.ok(await world.finish('a write', writeAndRead(world, world.leader as Replica)));
 });
 
-test('the cluster goes on when all addresses change under its running processes', async () => {
+test('the cluster keeps serving when all addresses change while its processes run', async () => {
   const world = await startWorld();
   const ids = () => world.replicas.map(({ process }) => process?.id);
   const before = ids();
@@ -63,14 +63,14 @@ async function startAfterAnEarlierCluster() {
   return { world, last, current, clusterId: current[0]?.serving?.clusterId };
 }
 
-test('the files of an earlier cluster give way to a newer one', async () => {
+test('the files of an earlier cluster are set aside in favor of a newer one', async () => {
   const { world, last, clusterId } = await startAfterAnEarlierCluster();
   assert.notEqual(last.process, null, 'it has kept no files');
   last.launch();
   await world.until('it has joined', () => last.isReady && last.serving?.clusterId === clusterId);
 });
 
-test('replicas that have crashed do not give way to the files of an earlier cluster', async () => {
+test('replicas that have crashed do not yield to the files of an earlier cluster', async () => {
   const { world, last, current, clusterId } = await startAfterAnEarlierCluster();
   for (const replica of current) replica.crash();
   last.launch();

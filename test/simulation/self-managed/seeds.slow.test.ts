@@ -34,7 +34,7 @@ test(`${SEEDS} seeds with replicas that come and go violate no invariant`, async
 
 test('a new cluster that has lost voters keeps their number while the options differ', () =>
   runSelfManagedSeed({ seed: 397 }));
-test('a recovery may take as long as a vote waits for its zone', async () => {
+test('a recovery may take as long as the leader waits for a voter in the right zone', async () => {
   const world = new World({ seed: 1, profile: calm });
   for (const [place, replica] of world.add(4).entries()) replica.zone = 'cabb'.charAt(place);
   assert.ok(await recovers(world));

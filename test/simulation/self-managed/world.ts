@@ -46,13 +46,13 @@ export class World extends Timeline {
   readonly network: Network;
   readonly addresses: Addresses;
   readonly clusters: Clusters;
-  /** Those that exist, running or not. */
+  /** The replicas that exist, whether they run or not. */
   replicas: Replica[] = [];
   /** The `--voters` with which replicas start. */
   votersOption: number;
   /** The only replica that starts with another `--voters`, by mistake. */
   misconfigured: { readonly replica: Replica; readonly voters: number } | null = null;
-  /** Each number of voters that a person has chosen so far. */
+  /** Each number of voters that an operator has chosen so far. */
   readonly askedVoters: Set<number>;
   /** Called with everything that is counted, such as each log message. */
   onCounted: (what: string) => void = () => undefined;
@@ -105,12 +105,12 @@ export class World extends Timeline {
     this.onCounted(what);
   }
 
-  /** Those that are not about to be deleted. */
+  /** The replicas that are not about to be deleted. */
   get wanted(): Replica[] {
     return this.replicas.filter(({ isDoomed }) => !isDoomed);
   }
 
-  /** With so many replicas the cluster has enough, whichever wish for voters is in force. */
+  /** This many replicas are enough for any number of voters that was requested. */
   get enoughReplicas(): number {
     return Math.max(...this.askedVoters);
   }
@@ -144,7 +144,7 @@ export class World extends Timeline {
     });
   }
 
-  /** Ends a replica for good, with its data. */
+  /** Deletes a replica permanently, with its data. */
   delete(replica: Replica): void {
     if (!this.replicas.includes(replica)) return;
     replica.isDoomed = true;

@@ -32,7 +32,7 @@ import {
 import { needs } from '../../systems.js';
 import { flipped, temporaryDirectory } from '../fixtures.js';
 
-/* The numbers are those of the assumptions in src/storage/leveldb/README.md. */
+/* The numbers refer to the assumptions in src/storage/leveldb/README.md. */
 
 const KIB = 1024;
 const MIB = 1024 * KIB;

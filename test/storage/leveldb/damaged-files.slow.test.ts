@@ -18,7 +18,7 @@ import {
   temporaryDisk,
 } from '../fixtures.js';
 
-/** Every so many bytes of a file are damaged, one at a time. */
+/** The distance between the bytes of a file that are damaged, one at a time. */
 const STRIDE = 5;
 const SAVED = {
   hardState: { currentTerm: 4, votedFor: 3n },

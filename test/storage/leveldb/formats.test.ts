@@ -38,13 +38,13 @@ test('a table with a key out of order is malformed, because LevelDB aborts when 
   }
 });
 
-test('a table that a crash has left incomplete is no damage', async (t) => {
+test('a table that a crash has left incomplete does not count as damage', async (t) => {
   const { disk, location, table } = await databaseWithTable(t);
   writeFileSync(join(location, '000900.ldb'), table.subarray(0, 5_000));
   await (await disk.open('some', { create: false })).close();
 });
 
-test('a changed value is left to the checksum of its record, which may be garbage', async (t) => {
+test('a changed value is left to the checksum of its record, because the record may be garbage', async (t) => {
   const { disk, location, name, table } = await databaseWithTable(t);
   writeFileSync(join(location, name), flipped(table, table.indexOf(VALUE)));
   await (await disk.open('some', { create: false })).close();

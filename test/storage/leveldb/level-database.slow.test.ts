@@ -23,7 +23,7 @@ async function newLevel(t: TestContext) {
   return { path, level };
 }
 
-test('once a write has failed all later ones do, with the first error', async (t) => {
+test('once a write has failed, all later writes fail with the first error', async (t) => {
   const { level } = await newLevel(t);
   const database = new LevelDatabase(level);
   const makeBatch = t.mock.method(level, 'batch').mock;
@@ -56,7 +56,7 @@ test('adds few large values to a batch in several turns of the event loop', asyn
   assert.ok(inFirstTurn < 10, `${inFirstTurn} MiB in one turn`);
 });
 
-test('syncs the name of a new file, also if the directory has the same time as at its last sync', async (t) => {
+test('syncs the name of a new file, even if the directory has the same time as at its last sync', async (t) => {
   const { path, level } = await newLevel(t);
   const database = new LevelDatabase(level);
   const handle = await open(path);
@@ -80,7 +80,7 @@ test('syncs the name of a new file, also if the directory has the same time as a
   );
 });
 
-test('20. space is given back within the estimated free space, also during reads, and nothing else is lost', async (t) => {
+test('20. space is reclaimed within the estimated free space, even during reads, and nothing else is lost', async (t) => {
   const directory = await openDataDirectory(await temporaryDirectory(t));
   t.after(() => directory.close());
   const store = await KvStoreOnDisk.open(directory.disk, 'some', { create: true });
@@ -136,7 +136,7 @@ test('20. space is given back within the estimated free space, also during reads
   await store.close();
 });
 
-test('an I/O error while reading is damage, which a peer can repair; while writing the disk is failing', () => {
+test('a read error counts as damage, which a peer can repair, and a write error as a failing disk', () => {
   const thrown = new Error('IO error: /db/000005.ldb: Input/output error');
   assert.ok(storageFailure('/db', 'read', thrown) instanceof DamageError);
   assert.ok(storageFailure('/db', 'written', thrown) instanceof StorageError);

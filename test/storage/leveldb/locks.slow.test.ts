@@ -7,7 +7,7 @@ import { test } from 'node:test';
 import { Level } from 'level';
 import { temporaryDirectory } from '../fixtures.js';
 
-/* The numbers are those of the assumptions in src/storage/leveldb/README.md. */
+/* The numbers refer to the assumptions in src/storage/leveldb/README.md. */
 
 const onPosix = { skip: process.platform === 'win32' };
 

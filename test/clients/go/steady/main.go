@@ -53,7 +53,7 @@ var (
 	started = time.Now()
 )
 
-// latencies are those of the requests that began within the measurement, by kind, in ms.
+// latencies holds the latencies of the requests that began within the measurement, by kind, in ms.
 type latencies struct {
 	sync.Mutex
 	from   time.Duration
