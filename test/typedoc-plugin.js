@@ -72,7 +72,7 @@ function removeGeneratedValues(project) {
   }
 }
 
-/** Most options of startNode are those of the server, which have a help text. */
+/** Most options of startNode are server options, which have a help text. */
 function describeServerOptions(project, options) {
   for (const property of project.getChildByName(['raftkv', 'NodeOptions']).children) {
     const option = options[property.name];

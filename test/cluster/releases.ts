@@ -31,7 +31,7 @@ export function patch(executable: string, text: string, replacement: string): vo
   writeFileSync(path, program.replace(pattern, replacement));
 }
 
-/** The lowest version of raftkv that a member knows in its cluster, and that of the commands. */
+/** The lowest version of raftkv that a member knows in its cluster, and the command version. */
 export async function versionsAt(member: MemberProcess) {
   const { text: page } = await member.probe('/metrics');
   return {

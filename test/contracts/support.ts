@@ -10,7 +10,7 @@ import type { until } from '../until.js';
 export interface Scene {
   /** A unique name. */
   readonly name: string;
-  /** Creates a coordinator, like that of another process. It is closed after the test. */
+  /** Creates a coordinator, as another process would. It is closed after the test. */
   readonly join: (options?: CoordinatorOptions) => Coordinator;
   readonly coordinator: Coordinator;
   readonly other: Coordinator;

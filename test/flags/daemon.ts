@@ -10,7 +10,7 @@ export { raftkv } from '../cli/raftkv.js';
 /** Options of tests that need the built program. The timeout is only for a test that hangs. */
 export const options = { skip: !isBuilt && 'build it first: npm run build', timeout: 300_000 };
 
-/** A cluster with one member. `args` are those of `raftkv server`. */
+/** A cluster with one member. `args` are the arguments of `raftkv server`. */
 export type Lone = Awaited<ReturnType<ReturnType<typeof daemons>['place']>>;
 
 /** For one test file: a temporary folder, and processes that are killed after each test. */

@@ -54,7 +54,7 @@ function dataFrames(stream: number, bytes: Buffer, size: number): Buffer[] {
 
 const bodyOf = (body: Buffer): string => body.subarray(5).toString('latin1');
 
-test('the server sends its SETTINGS first and acknowledges those of the client', async () => {
+test('the server sends its SETTINGS first and acknowledges the SETTINGS of the client', async () => {
   const client = await connected();
   await client.until(() =>
     client.frames.some(({ type, flags }) => type === SETTINGS && flags === ACK),

@@ -117,7 +117,7 @@ test('a rollback restores the previous state completely', () => {
 
 test('estimates the memory of the keys', async () => {
   const mvcc = empty();
-  const KEYS = 150_000; // so many that the garbage of earlier tests in this process does not matter
+  const KEYS = 150_000; // enough keys that garbage from earlier tests does not matter
   const putAll = () => {
     for (let place = 0; place < KEYS; place++) {
       put(mvcc, keyOf(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));

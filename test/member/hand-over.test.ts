@@ -55,7 +55,7 @@ test('when twelve of fifteen replicas stop at once, the voters change first, and
   const staying = running.slice(-3);
   const { committedChanges } = sim.cluster.invariants;
   const before = committedChanges.length;
-  // The announcements of the voters arrive behind those of nine learners.
+  // The announcements of the voters arrive behind the announcements of nine learners.
   const learners = running.filter((host) => !voters.includes(host) && !staying.includes(host));
   const stopped = learners.map((host) => sim.member(host).selfManagement.handOver());
   await sim.pass(20);

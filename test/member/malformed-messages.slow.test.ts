@@ -30,7 +30,7 @@ import { until } from '../until.js';
 import { HONEST, HOSTILE, MEMBER, type RawPeer, startBehindPeerPort, VOTERS } from './peer-port.js';
 import { put } from './support.js';
 
-/* All messages enter where those of a peer enter: at the peer port of a real member. */
+/* All messages enter through the peer port of a real member, as the messages of a peer do. */
 
 type Started = Awaited<ReturnType<typeof startBehindPeerPort>>;
 type Send = (peer: RawPeer, term: number) => Promise<PeerMessage['response']>;

@@ -235,7 +235,7 @@ for (const type of ['commonjs', 'module']) {
     const [remote = '', embedded = ''] = examplesIn('README.md');
     writeFileSync(join(cwd, 'remote.ts'), remote);
     writeFileSync(join(cwd, 'embedded.ts'), embedded);
-    // This compiles only if the declarations of the package load those of Node.js.
+    // This compiles only if the declarations of the package load the declarations of Node.js.
     const listener = `import('raftkv').then(({ startNode }) => startNode({}))
       .then((node) => node.on('failed', (error) => error.code));`;
     writeFileSync(join(cwd, 'events.ts'), listener);

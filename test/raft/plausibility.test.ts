@@ -64,7 +64,7 @@ test('rejects a leader that removes all other voters at once', async () => {
   assert.deepEqual(raft.configuration.voters, [2n]);
 });
 
-test('rejects an entry whose term is below that of the snapshot before it', async () => {
+test('rejects an entry whose term is below the term of the snapshot before it', async () => {
   const cluster = new Cluster(['n1', 'n2', 'n3']);
   cluster.member('n1').drawLog([], { index: 3, term: 2 });
   await cluster.start();

@@ -20,7 +20,7 @@ export class DurableLog implements VolumeObserver {
   kvDatabase = kvDatabase(0);
   #terms: Term[] = [];
 
-  /** @param files those of the member's volume */
+  /** @param files the files of the member's volume */
   constructor(private readonly files: () => ReadonlyMap<string, Buffer>) {}
 
   /** The database that a start would read. */

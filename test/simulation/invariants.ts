@@ -203,8 +203,8 @@ export class Invariants {
   }
 
   /**
-   * Compares the entries themselves with those of the previous check: a member may fail to report a
-   * truncation.
+   * Compares the entries themselves with the entries at the previous check, because a member may
+   * fail to report a truncation.
    */
   #checkLog(member: Observed, raft: Raft, { entries, commitIndex, leaderTerm, term }: Seen): void {
     const { log } = raft;

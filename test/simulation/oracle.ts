@@ -43,7 +43,7 @@ interface Write {
   answer: ModelResult | null;
 }
 
-/** Times are those of the simulation. */
+/** All times are simulated. */
 interface Lease {
   readonly grantIndex: number;
   readonly ttlSeconds: number;

@@ -22,7 +22,7 @@ export type InvariantName =
   | 'configurations'
   // Members that have applied the same entries have the same content.
   | 'equal states'
-  // Every response is that of a model of etcd, at a moment between request and response.
+  // Every response matches a model of etcd, at a moment between request and response.
   | 'linearizability'
   // A write is applied at most once, and only if its client did not receive a definite failure.
   | 'exactly once'

@@ -30,7 +30,7 @@ async function start(t: TestContext) {
   const { member, clock } = await startLeader(t);
   const connect = () => memoryChannel(clientServices(member, silentLogger).tables, clock).channel;
   const channel = connect();
-  /** Calls services that share only the keys with the others, like those of another member. */
+  /** Calls services that share only the keys with the others, as if they ran on another member. */
   const lockElsewhere = (lease: bigint) => {
     const { path, request } = LockService.Lock;
     return connect().unary({ path, timeoutMs: Infinity }, request.encode({ name, lease }));

@@ -59,7 +59,7 @@ test('cancels a watch when its user loses the permission, before any later event
   assert.deepEqual(stream.lines(), []);
 });
 
-test('also cancels unsynced watches and those of a slow client', async () => {
+test('also cancels unsynced watches and the watches of a slow client', async () => {
   const { member, open } = await guarded();
   const { create, stream } = open(by('alice'));
   for (let round = 0; round < 3; round++) member.put('a');

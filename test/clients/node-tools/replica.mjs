@@ -1,4 +1,4 @@
-// One of several replicas. The arguments are its peer port, and those of all replicas.
+// One of several replicas. The arguments are its peer port, and the peer ports of all replicas.
 import process from 'node:process';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { startNode } from 'raftkv';

@@ -1,4 +1,4 @@
-// The steady load of `npm run bench -- --steady`: that of a small Kubernetes control plane.
+// The steady load of `npm run bench -- --steady`, which imitates a small Kubernetes control plane.
 //
 // It writes the objects, prints a line, and waits for a line on its input. It then prints a line
 // when the measurement begins, and the latencies as JSON when it ends. It exits at the first error
