@@ -16,7 +16,7 @@ test('the cluster survives a crash of its leader in the middle of a hand-over', 
   await sim.put(await sim.electAny(), 'key', 'value');
 });
 
-test('takeovers that never happen do not cost the majority', async () => {
+test('the cluster keeps its majority if announced takeovers never happen', async () => {
   const deployment = await Deployment.start(TEMPORARY);
   const [leader, follower, remaining] = deployment.voters as [Host, Host, Host];
   await deployment.stop([leader, follower], 0, true);
@@ -47,7 +47,7 @@ test('the last voter with a temporary directory waits for a slow learner', async
   await sim.put(learner, 'key', 'value');
 });
 
-test('when twelve of fifteen replicas stop at once, the votes move first, and once', async () => {
+test('when twelve of fifteen replicas stop at once, the voters change first, and only once', async () => {
   const deployment = await Deployment.start(PERSISTENT, 15, 1, {
     disk: { writeMs: 0.1, syncMs: 40 },
   });
@@ -55,7 +55,7 @@ test('when twelve of fifteen replicas stop at once, the votes move first, and on
   const staying = running.slice(-3);
   const { committedChanges } = sim.cluster.invariants;
   const before = committedChanges.length;
-  // The announcements of the voters arrive behind those of nine learners.
+  // The announcements of the voters arrive behind the announcements of nine learners.
   const learners = running.filter((host) => !voters.includes(host) && !staying.includes(host));
   const stopped = learners.map((host) => sim.member(host).selfManagement.handOver());
   await sim.pass(20);
