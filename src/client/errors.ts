@@ -90,7 +90,7 @@ export function aborted(endpoint: string, signal?: AbortSignal, maybeApplied = f
   const details = {
     endpoint,
     maybeApplied,
-    retryable: !maybeApplied,
+    retryable: signal !== undefined && !maybeApplied,
     cause: signal?.reason as unknown,
   };
   return new ClientError('CLIENT_ABORTED', message, details);

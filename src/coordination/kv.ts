@@ -1,6 +1,6 @@
 import { ClientError } from '../client/errors.js';
 import { opGet, opPut, rangeResult } from '../client/messages.js';
-import { pagesOf } from '../client/ranges.js';
+import { pagesOf, toBuffer } from '../client/ranges.js';
 import type { Bytes, KeyValue } from '../client/types.js';
 import { is, type Rules } from '../lib/options.js';
 import { CALL, checkArgument, checkCall, KEY_OR_PREFIX } from './arguments.js';
@@ -173,13 +173,18 @@ export class KeyStore<T, Input> {
       let { kv } = await operation.get(key);
       for (;;) {
         const value = encodeValue(key, await change(kv && decodeValue(kv, codec)), codec);
-        const { succeeded, responses } = await operation.txn({
+        const { succeeded, header, responses } = await operation.txn({
           compare: [isModifiedAt(key, kv?.modRevision)],
-          success: [opPut(key, value, { ignoreLease: kv !== undefined }), opGet(key)],
+          success: [opPut(key, value, { ignoreLease: kv !== undefined })],
           failure: [opGet(key)],
         });
-        [kv] = rangeResult(responses.at(-1));
-        if (succeeded) return toEntry(kv as KeyValue, codec);
+        if (succeeded) {
+          const { revision: modRevision } = header;
+          const { createRevision = modRevision, version = 0, lease = 0n } = kv ?? {};
+          const written = { key: toBuffer(key), value: toBuffer(value), lease };
+          return toEntry({ ...written, modRevision, createRevision, version: version + 1 }, codec);
+        }
+        [kv] = rangeResult(responses[0]);
       }
     });
   }

@@ -222,7 +222,7 @@ export class MemberConnection {
     return id;
   }
 
-  /** Cancels a call. Its call is not called afterwards. */
+  /** Cancels a call. Its listener is not called afterwards. */
   cancel(id: number): void {
     if (this.#remove(id)) this.frames.send(id, { kind: 'cancel' });
   }

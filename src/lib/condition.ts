@@ -3,11 +3,11 @@ import { onAnyAbort } from './on-abort.js';
 
 /** A condition variable: the caller waits for a notification, then checks its predicate again. */
 export class Condition {
-  #waiters: (() => void)[] = [];
+  #waiters = new Set<() => void>();
 
   /** Resolves at the next notifyAll. Check the predicate again afterwards. */
   wait(): Promise<void> {
-    return new Promise((resolve) => this.#waiters.push(resolve));
+    return new Promise((resolve) => this.#waiters.add(resolve));
   }
 
   /** Resolves when `isDone` holds after a notification, the timeout expires, or a signal fires. */
@@ -18,22 +18,26 @@ export class Condition {
     ...signals: (AbortSignal | undefined)[]
   ): Promise<void> {
     const over = new AbortController();
+    let wake = (): void => undefined;
     const giveUp = (): void => {
       over.abort(null);
-      this.notifyAll();
+      this.#waiters.delete(wake);
+      wake();
     };
     void clock.sleep(timeoutMs, over.signal).then(giveUp);
     const removeListeners = onAnyAbort(signals, giveUp);
-    while (!over.signal.aborted && !isDone()) await this.wait();
+    while (!over.signal.aborted && !isDone()) {
+      await new Promise<void>((resolve) => this.#waiters.add((wake = resolve)));
+    }
     removeListeners();
     over.abort(null);
   }
 
   /** Wakes all current waiters. */
   notifyAll(): void {
-    if (this.#waiters.length === 0) return;
+    if (this.#waiters.size === 0) return;
     const waiters = this.#waiters;
-    this.#waiters = [];
+    this.#waiters = new Set();
     for (const wake of waiters) wake();
   }
 }

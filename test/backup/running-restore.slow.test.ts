@@ -163,7 +163,7 @@ test('no write is acknowledged between the saved state and the restore', async (
       await assert.rejects(client.leaseGrant(60), refusal);
       await assert.rejects(client.leaseRevoke(lease), refusal);
       await assert.rejects(client.call(AuthService.RoleAdd, { name: 'lost' }), refusal);
-      await assert.rejects(restore(backup), /another one is under way/);
+      await assert.rejects(restore(backup), /another restore is in progress/);
       assert.equal(await contentOf(client), 'a=saved');
     };
     await restore(backup, { save });

@@ -1,5 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
+import { CoordinationError } from '../../src/coordination/errors.js';
 import type { Lock } from '../../src/coordination/recipes/lock.js';
 import { settle } from '../manual-clock.js';
 import type { InstantMember } from './instant-member.js';
@@ -114,9 +115,10 @@ test('an aborted wait deletes its key', async () => {
   const waiting = watched(join().coordinator.lock('jobs', { signal: abort.signal }));
   await settle();
   assert.equal((await queued(cluster)).length, 2);
-  abort.abort(new Error('no time'));
+  // This is the reason when the lock is requested by a job that then times out.
+  abort.abort(new CoordinationError('COORDINATION_TIMEOUT', 'no time'));
   await settle();
-  assert.equal((waiting.error as Error).message, 'no time');
+  assert.equal(waiting.error, abort.signal.reason);
   assert.equal((await queued(cluster)).length, 1);
 });
 

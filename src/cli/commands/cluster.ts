@@ -444,9 +444,7 @@ const maintenanceCommands: readonly Command[] = [
     async run(call) {
       const { globals } = call;
       const { ID: targetID } = await findMember(call);
-      const { answers, failures } = await askForStatus(globals);
-      noteFailures('status', failures);
-      const leader = answers.find(({ answer }) => answer.leader === answer.header.memberId);
+      const leader = await findLeader(globals);
       if (leader === undefined) {
         const advice = globals.embeddedDir
           ? "run the command on the leader's machine"
@@ -463,6 +461,18 @@ const maintenanceCommands: readonly Command[] = [
     },
   }),
 ];
+
+/** Asks the endpoints in order, so that a member that hangs delays only the ones after it. */
+async function findLeader(globals: Globals) {
+  for (const endpoint of globals.endpoints) {
+    const { answers, failures } = await askForStatus(globals, [endpoint]);
+    if (failures[0] && globals.endpoints.length === 1) throw failures[0].error;
+    noteFailures('status', failures);
+    const leader = answers.find(({ answer }) => answer.leader === answer.header.memberId);
+    if (leader) return leader;
+  }
+  return undefined;
+}
 
 export const clusterCommands: readonly Command[] = [
   ...memberCommands,

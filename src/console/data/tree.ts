@@ -12,6 +12,7 @@ const PAGE = 200;
 const MIN_CHILDREN = 40;
 /** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
 const MAX_DEPTH = 32;
+const UPDATE_DELAY_MS = 100;
 
 /**
  * All keys with a prefix that ends with the separator. Its children are loaded when the folder is
@@ -54,6 +55,7 @@ export class KeyTree {
   readonly rows = signal<readonly Row[]>([]);
   /** For each request in flight, the changes that its response may not contain. */
   readonly #missed = new Set<KeyEvent[]>();
+  #isUpdateDue = false;
 
   /** @param separator empty for a list without folders */
   constructor(
@@ -163,7 +165,13 @@ export class KeyTree {
     }
     this.#change(events);
     for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
-    this.#updateRows();
+    // Listing the rows of a large tree takes milliseconds, so changes are collected first.
+    if (this.#isUpdateDue || !events.some(({ isDelete, entry }) => isDelete || entry.version === 1)) return;
+    this.#isUpdateDue = true;
+    setTimeout(() => {
+      this.#isUpdateDue = false;
+      this.#updateRows();
+    }, UPDATE_DELAY_MS);
   }
 
   #change(events: readonly KeyEvent[]): void {

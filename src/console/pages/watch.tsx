@@ -23,7 +23,11 @@ function followChanges(prefix: Bytes) {
   let events: readonly SeenEvent[] = [];
   /** The last revision that was seen, or 0 to begin with the current one. */
   let revision = 0;
+  let isFirst = true;
   return async function* (signal: AbortSignal) {
+    // The first value replaces the events of the previous prefix, even if this one may not be read.
+    if (isFirst) yield events;
+    isFirst = false;
     revision ||= (await readRange(prefix, end, { limit: 1, keys_only: true }, signal)).revision;
     yield events;
     try {
@@ -62,7 +66,10 @@ export function WatchPage() {
           placeholder="Keys that begin with …"
           value={prefix}
           spellcheck={false}
-          onChange={(event) => setParameters({ prefix: event.currentTarget.value })}
+          onChange={(event) => {
+ setPaused(null);
+ setParameters({ prefix: event.currentTarget.value });
+ }}
         />
         <input
           type="search"

@@ -27,7 +27,8 @@ export function History({ path, current, onRestored }: HistoryProps) {
   );
   const [selected, setSelected] = useState(Infinity);
   if (failure || !versions) return <Loading failure={failure} />;
-  const [shown, before] = versions.filter(({ entry }) => entry.modRevision <= selected);
+  const older = versions.filter(({ entry }) => entry.modRevision <= selected);
+  const [shown, before] = older.length > 0 ? older : versions;
   const restore = async (value: Bytes): Promise<void> => {
     const { isSaved } = await saveKey(path, value, current);
     if (!isSaved) throw new Error('The key has just changed. Look at the new version first.');

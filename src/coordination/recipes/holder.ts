@@ -89,9 +89,10 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
 export async function rethrowWithHolder(
   context: Context,
   error: unknown,
+  timeoutCode: 'COORDINATION_TIMEOUT' | 'COORDINATION_LOCK_TIMEOUT',
   find: Task<Holder | undefined>,
 ): Promise<never> {
-  if (!hasCode(error, 'COORDINATION_TIMEOUT', 'COORDINATION_LOCK_TIMEOUT')) throw error;
+  if (!hasCode(error, timeoutCode)) throw error;
   const holder = await run(context, { timeoutMs: LOOKUP_TIMEOUT_MS }, find).catch(
     (thrown: unknown) => {
       throw thrown instanceof RaftkvError ? error : thrown;
