@@ -29,8 +29,6 @@ export interface MemberView extends DescribedMember {
   readonly error: string;
 }
 
-export type ClusterReport = Awaited<ReturnType<typeof viewCluster>>;
-
 /**
  * Asks one of the endpoints about all members, because their client URLs may be unreachable from
  * here. The members that do not respond to that endpoint are asked directly, to find out why. The
