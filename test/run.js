@@ -4,7 +4,7 @@
 //   node test/run.js --nightly             those that `.ci/run nightly` runs
 //   node test/run.js --clients             those that download and build other programs
 //   node test/run.js kv raft/log.test.ts   folders and files of all kinds
-//   node test/run.js lease                 the files that have this word in their name or in a title
+//   node test/run.js lease                 the files with this word in their name or in a title
 // Quick tests share a process per folder. Slow ones have a process for each file. Other options go
 // to Node's test runner: --concurrency=1 runs one process at a time.
 import { spawnSync } from 'node:child_process';

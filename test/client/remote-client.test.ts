@@ -3,8 +3,8 @@ import { once } from 'node:events';
 import { constants, createServer } from 'node:http2';
 import type { AddressInfo } from 'node:net';
 import { test } from 'node:test';
-import { RemoteClient } from '../../src/client/remote-client.js';
 import { GrpcChannel } from '../../src/client/grpc-channel.js';
+import { RemoteClient } from '../../src/client/remote-client.js';
 import { serve } from '../api/server.js';
 
 /* The client with a gRPC server in the same process. */

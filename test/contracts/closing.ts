@@ -1,5 +1,5 @@
-import { once } from 'node:events';
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import type { Coordinator } from '../../src/coordination/index.js';
 import { type Cases, Collected, keysUnder } from './support.js';
 
@@ -54,7 +54,9 @@ export const CLOSING: Cases = {
     ];
     const watches = [new Collected(own.watch('')), new Collected(own.leader('office'))];
     for (const watch of watches) await watch.at(0);
-    const campaigns = [1, 2].map(() => own.lead('office', async ({ signal }) => void (await once(signal, 'abort'))));
+    const campaigns = [1, 2].map(() =>
+      own.lead('office', async ({ signal }) => void (await once(signal, 'abort'))),
+    );
     const waiting = [
       own.lock('kept'),
       own.queue('queue').take(),

@@ -73,6 +73,20 @@ export const RECIPES: Cases = {
     await assert.rejects(late(), { code: 'COORDINATION_LEASE_LOST' });
   },
 
+  async 'withLock reports a lock that was lost during its work'({ coordinator, raw, name, until }) {
+    const lost = coordinator.withLock(name, async ({ key, signal }) => {
+      await raw.del(key);
+      await until('the loss is noticed', () => signal.aborted);
+    });
+    await assert.rejects(lost, { code: 'COORDINATION_LEASE_LOST', maybeApplied: true });
+  },
+
+  async 'once runs its work on one of several clients'({ join, name }) {
+    let runs = 0;
+    await Promise.all([join(), join(), join(), join()].map((one) => one.once(name, () => runs++)));
+    assert.equal(runs, 1);
+  },
+
   async 'a barrier blocks all waiting clients until it is lifted'({ coordinator, other, name }) {
     const [one, two] = [coordinator.barrier(name), other.barrier(name)];
     await one.hold();

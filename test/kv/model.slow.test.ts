@@ -1,4 +1,3 @@
-import { root } from '../wire/etcd-messages.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -9,6 +8,7 @@ import type { KvResult } from '../../src/kv/results.js';
 import { storedBytes } from '../../src/kv/revision-store.js';
 import * as pb from '../../src/rpc/generated/etcdserverpb.js';
 import { LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
+import { root } from '../wire/etcd-messages.js';
 import { contentHash } from './content-hash.js';
 import * as any from './generators.js';
 import { type ModelResult, ReferenceModel } from './reference-model.js';

@@ -270,7 +270,9 @@ function isWithin(revision: number, min: number, max: number): boolean {
   return revision >= min && (max === 0 || revision <= max);
 }
 
-/** An operand of another type counts as empty. An unknown target is equal, an unknown result true. */
+/**
+ * An operand of another type counts as empty. An unknown target is equal, an unknown result true.
+ */
 function holds({ target, targetUnion, result }: api.Compare, kv: Kv): boolean {
   const field = COMPARE_TARGETS[target];
   const operand = targetUnion?.case === COMPARE_OPERANDS[target] ? targetUnion?.value : undefined;

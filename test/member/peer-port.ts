@@ -1,9 +1,9 @@
 import { GrpcClient } from '../../src/http2/client.js';
 import { MAX_MESSAGE_BYTES } from '../../src/lib/limits.js';
 import { Member } from '../../src/member/member.js';
-import { createTransport } from '../../src/testing/simulation/network.js';
 import { PeerMessage, RaftService } from '../../src/rpc/generated/raftkv.raft.js';
 import type { CallStatus } from '../../src/rpc/handlers.js';
+import { createTransport } from '../../src/testing/simulation/network.js';
 import { dial } from '../../src/transport/dial.js';
 import { encodeArgs, type RpcName, type Rpcs } from '../../src/transport/messages.js';
 import { startPeerServer } from '../../src/transport/server.js';

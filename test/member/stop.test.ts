@@ -1,8 +1,8 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import type { ReadIndexReply } from '../../src/raft/messages.js';
-import { until } from '../until.js';
 import { heartbeat } from '../raft/support/paper.js';
+import { until } from '../until.js';
 import { memberHome, peers, startLeader } from './support.js';
 
 const CLUSTER = [1n, 2n, 3n];

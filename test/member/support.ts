@@ -11,8 +11,6 @@ import type { Credentials } from '../../src/member/identity/member-identity.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import { makeEntry } from '../../src/raft/entry-codec.js';
-import { createTransport } from '../../src/testing/simulation/network.js';
-import { heartbeat } from '../raft/support/paper.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { PutRequest } from '../../src/rpc/generated/etcdserverpb.js';
 import {
@@ -22,7 +20,9 @@ import {
 import type { Input } from '../../src/rpc/message.js';
 import type { Disk } from '../../src/storage/disk.js';
 import { openDataDirectory } from '../../src/storage/leveldb/level-disk.js';
+import { createTransport } from '../../src/testing/simulation/network.js';
 import { ManualClock } from '../manual-clock.js';
+import { heartbeat } from '../raft/support/paper.js';
 import { type Cleanup, temporaryDirectory } from '../storage/fixtures.js';
 import { until } from '../until.js';
 

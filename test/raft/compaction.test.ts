@@ -211,7 +211,7 @@ test('a compaction that has begun earlier leaves the log alone while a snapshot 
   await cluster.elect(leader);
   await cluster.settle();
   let finishFlush = (): void => assert.fail('no compaction has begun');
-  const machine = follower.machine!;
+  const machine = follower.machine;
   t.mock.method(
     machine,
     'persist',

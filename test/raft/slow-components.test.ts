@@ -136,7 +136,9 @@ test('reads fail at their deadline if no leader confirms them', async () => {
   await cluster.start();
   await cluster.elect(cluster.member('n1'));
   let answer: number | null | undefined;
-  cluster.member('n1').up.readIndex(cluster.member('n1').clock.now() + 200, (index) => (answer = index));
+  cluster
+    .member('n1')
+    .up.readIndex(cluster.member('n1').clock.now() + 200, (index) => (answer = index));
   await cluster.advance(300);
   assert.equal(answer, null);
 });

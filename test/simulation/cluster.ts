@@ -17,8 +17,8 @@ import { Machine } from '../../src/testing/simulation/scheduler.js';
 import { type CrashMode, Volume } from '../../src/testing/simulation/volume.js';
 import { contentHash } from '../kv/content-hash.js';
 import { DurableLog } from './durable-log.js';
-import { Invariants } from './invariants.js';
 import { beforeApply, findLeader, ifServing, raftOf } from './inspect.js';
+import { Invariants } from './invariants.js';
 import type { Simulation } from './simulation.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 

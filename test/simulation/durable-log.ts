@@ -50,8 +50,9 @@ export class DurableLog implements VolumeObserver {
   }
 
   holds(index: LogIndex, term: Term): boolean {
-    if (index <= this.#marker.index)
+    if (index <= this.#marker.index) {
       return index < this.#marker.index || term === this.#marker.term;
+    }
     return index <= this.lastIndex && this.#terms[index] === term;
   }
 

@@ -117,8 +117,9 @@ export class Invariants {
     if (index <= (this.#announced.get(term)?.index ?? 0)) return;
     this.#announced.set(term, { leaderId, index });
     // Entries of earlier terms do not count.
-    if (this.#entries.has(`${index}@${term}`))
+    if (this.#entries.has(`${index}@${term}`)) {
       this.#requireSynced(from, 'announces', { index, term });
+    }
   }
 
   onReply(from: Observed, rpc: RpcName, request: object, response: object): void {

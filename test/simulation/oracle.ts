@@ -1,17 +1,17 @@
 import { AlarmAction, AlarmType } from '../../src/kv/alarms.js';
-import { hasPut } from '../../src/kv/txn.js';
-import { rangeOf, txnOf } from '../kv/support.js';
 import { type Command, CommandKind, decodeCommand } from '../../src/kv/commands.js';
 import { KvError } from '../../src/kv/errors.js';
 import type { KvResult } from '../../src/kv/results.js';
-import { promised } from '../../src/member/api.js';
+import { hasPut } from '../../src/kv/txn.js';
 import { RaftkvError } from '../../src/lib/errors.js';
+import { promised } from '../../src/member/api.js';
 import type { Member } from '../../src/member/member.js';
 import type { LogEntry } from '../../src/raft/messages.js';
 import * as api from '../../src/rpc/generated/etcdserverpb.js';
 import { Alarm, LeaseExpire } from '../../src/rpc/generated/raftkv.commands.js';
 import type { Scheduler } from '../../src/testing/simulation/scheduler.js';
 import { type Message, type ModelResult, ReferenceModel } from '../kv/reference-model.js';
+import { rangeOf, txnOf } from '../kv/support.js';
 import { root } from '../wire/etcd-messages.js';
 import { assertInvariant, InvariantViolation } from './violation.js';
 

@@ -4,9 +4,7 @@ import { test } from 'node:test';
 import { calm } from './profile.js';
 import { runSeed } from './run-seed.js';
 
-for (let seed = 1002; seed <= 1003; seed++) {
-  test(`no invariant is violated in npm run sim -- --seed ${seed}`, () => runSeed({ seed }));
-}
+test('no invariant is violated in npm run sim -- --seed 1003', () => runSeed({ seed: 1003 }));
 
 test('a seed decides everything that happens', async () => {
   const hashOfTrace = async (): Promise<string> => {

@@ -1,7 +1,7 @@
+import { KvError } from '../../src/kv/errors.js';
 import { asError } from '../../src/lib/errors.js';
 import { MemberError } from '../../src/member/errors.js';
 import type { Member } from '../../src/member/member.js';
-import { KvError } from '../../src/kv/errors.js';
 import { isDiskFailure } from '../../src/testing/simulation/disk.js';
 import { Cluster, type Host } from './cluster.js';
 import { Oracle } from './oracle.js';

@@ -7,9 +7,9 @@ import { defaultRaftOptions } from '../../src/raft/options.js';
 import type { Transport } from '../../src/raft/ports.js';
 import { RaftStoreOnDisk } from '../../src/storage/raft-store.js';
 import { Cluster } from '../raft/support/cluster.js';
+import { ProcessClock } from '../raft/support/member.js';
 import { append } from '../raft/support/paper.js';
 import { ToyMachine } from '../raft/support/toy-machine.js';
-import { ProcessClock } from '../raft/support/member.js';
 import { temporaryDisk } from './fixtures.js';
 
 /*

@@ -181,8 +181,8 @@ export class Scheduler {
 
   /**
    * Runs events until `done` returns true (checked after each event), until simulated time
-   * `limitMs`, or until no event is left. Resolves to whether `done` has returned true. Rejects with
-   * the error that an event threw or `fail` received.
+   * `limitMs`, or until no event is left. Resolves to whether `done` has returned true. Rejects
+   * with the error that an event threw or `fail` received.
    */
   run(limitMs: number, done: () => boolean = () => false): Promise<boolean> {
     if (this.#running) throw new Error('the scheduler is running already');

@@ -1,4 +1,3 @@
-import { messages } from '../../wire/etcd-messages.js';
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
@@ -12,6 +11,7 @@ import {
   TxnRequest,
 } from '../../../src/rpc/generated/etcdserverpb.js';
 import { Driver } from '../../kv/support.js';
+import { messages } from '../../wire/etcd-messages.js';
 
 /*
  * Random writes, compactions, snapshots and slow readers. The events of every watch are compared

@@ -26,7 +26,9 @@ export function selector(cluster: Cluster, words: string[]): (message: Message) 
   return (message) => conditions.every((holds) => holds(message));
 }
 
-/** The matching messages in transit, or one of them if the words end with `first`, `last` or `#2`. */
+/**
+ * The matching messages in transit, or one of them if the words end with `first`, `last` or `#2`.
+ */
 export function select(cluster: Cluster, words: string[]): Message[] {
   const position = { first: 0, '#2': 1, last: -1 }[words.at(-1) ?? ''];
   if (position === undefined) return cluster.network.messages.filter(selector(cluster, words));

@@ -1,13 +1,13 @@
-import { LinkChannel } from '../../../src/embed/link-channel.js';
-import type { Clock } from '../../../src/lib/clock.js';
-import { MemoryLink } from '../../../src/testing/memory-link.js';
 import { ClusterClient } from '../../../src/client/cluster-client.js';
 import { ClientError } from '../../../src/client/errors.js';
 import { createCoordinator } from '../../../src/coordination/coordinator.js';
 import { CoordinationError } from '../../../src/coordination/errors.js';
 import type { Lock } from '../../../src/coordination/index.js';
+import { LinkChannel } from '../../../src/embed/link-channel.js';
+import type { Clock } from '../../../src/lib/clock.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
+import { MemoryLink } from '../../../src/testing/memory-link.js';
 import { SimClock } from '../../../src/testing/simulation/clock.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { Machine } from '../../../src/testing/simulation/scheduler.js';

@@ -1,6 +1,6 @@
-import { createTransport } from '../../../src/testing/simulation/network.js';
 import type { PeerAddress } from '../../../src/raft/ports.js';
 import type { Introduction } from '../../../src/rpc/generated/raftkv.raft.js';
+import { createTransport } from '../../../src/testing/simulation/network.js';
 import type { Handshake, HandshakeAnswer } from '../../../src/transport/handshake.js';
 import { PORT_CLOSED } from './addresses.js';
 import type { MemberProcess } from './clusters.js';

@@ -1,8 +1,8 @@
 import { CommandKind } from '../../../src/kv/commands.js';
-import { write } from '../../member/support.js';
-import { Strike } from '../strike.js';
 import { SetVoterCount } from '../../../src/rpc/generated/raftkv.commands.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
+import { write } from '../../member/support.js';
+import { Strike } from '../strike.js';
 import { request } from './clients.js';
 import type { Condition } from './conditions.js';
 import { VOTER_COUNTS } from './deploys.js';

@@ -1,11 +1,11 @@
-import { rangeOf } from '../../kv/support.js';
-import { put } from '../../member/support.js';
 import type { KvResult } from '../../../src/kv/results.js';
 import { promised } from '../../../src/member/api.js';
 import type { Member } from '../../../src/member/member.js';
 import { judge } from '../../../src/member/status/verdict.js';
 import { DATABASES } from '../../../src/storage/disk.js';
 import type { Volume } from '../../../src/testing/simulation/volume.js';
+import { rangeOf } from '../../kv/support.js';
+import { put } from '../../member/support.js';
 import { DurableLog } from '../durable-log.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';

@@ -25,9 +25,9 @@ import { type JoinHandler, NO_CLUSTER_YET } from '../../../src/transport/join.js
 import { ifServing } from '../inspect.js';
 import { assertInvariant, InvariantViolation } from '../violation.js';
 import { type Backup, drawBackups, SimRestorer } from './backups.js';
+import { MemberProcess } from './clusters.js';
 import { Condition, HangingDisk } from './conditions.js';
 import { Connections } from './connections.js';
-import { MemberProcess } from './clusters.js';
 import type { World } from './world.js';
 
 /** The wall clock at the start of the simulation. */

@@ -1,8 +1,8 @@
 import { RaftkvError } from '../../../src/lib/errors.js';
 import type { Member } from '../../../src/member/member.js';
-import { backupOfMember, restoreInto } from '../../member/support.js';
 import type { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { VolumeImage } from '../../../src/testing/simulation/volume.js';
+import { backupOfMember, restoreInto } from '../../member/support.js';
 import { override } from '../inspect.js';
 import { assertInvariant } from '../violation.js';
 import { request } from './clients.js';

@@ -10,7 +10,9 @@ import { World, type WorldOptions } from './world.js';
 
 /** The timeouts of a few calls that were lost, and the time to replace a voter. */
 const RECOVERY_MS = 60_000;
-/** Election timeouts for which a lost voter keeps its vote, if its successor is in a crowded zone. */
+/**
+ * Election timeouts for which a lost voter keeps its vote, if its successor is in a crowded zone.
+ */
 const ZONE_WAIT_TIMEOUTS = 600;
 /** For this time a cluster without a majority is watched. */
 const LOST_MAJORITY_MS = 4_000;
@@ -65,7 +67,8 @@ export async function runSelfManagedSeed(options: WorldOptions): Promise<void> {
  */
 export async function recovers(world: World): Promise<boolean> {
   const { scheduler, clusters, profile } = world;
-  const deadlineMs = scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
+  const deadlineMs =
+    scheduler.nowMs + RECOVERY_MS + ZONE_WAIT_TIMEOUTS * profile.raft.electionTimeoutMs;
   const quietMs = QUIET_TIMEOUTS * profile.raft.electionTimeoutMs;
   const served = new Set<Replica>();
   let [changes, changedMs] = [0, scheduler.nowMs];

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { recovers, runSelfManagedSeed } from './run-seed.js';
 import { calm } from './profile.js';
+import { recovers, runSelfManagedSeed } from './run-seed.js';
 import { World } from './world.js';
 
 const SEEDS = 30;

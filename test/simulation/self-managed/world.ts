@@ -1,14 +1,14 @@
-import { perfectNetwork } from '../../../src/testing/simulation/links.js';
-import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import type { LifecyclePorts } from '../../../src/lifecycle/ports.js';
 import type { Discovery } from '../../../src/lifecycle/survey.js';
 import type { Member } from '../../../src/member/member.js';
+import { perfectNetwork } from '../../../src/testing/simulation/links.js';
 import { Network, type NetworkOptions } from '../../../src/testing/simulation/network.js';
+import { SeededRandom } from '../../../src/testing/simulation/random.js';
 import { findLeader, raftOf } from '../inspect.js';
 import { type RunOptions, Timeline } from '../timeline.js';
 import { Addresses } from './addresses.js';
-import { ObservedLinks } from './conditions.js';
 import { Clusters, MemberProcess } from './clusters.js';
+import { ObservedLinks } from './conditions.js';
 import { drawProfile, type Profile } from './profile.js';
 import { Replica } from './replica.js';
 
