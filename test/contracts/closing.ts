@@ -1,5 +1,5 @@
-import { once } from 'node:events';
 import assert from 'node:assert/strict';
+import { once } from 'node:events';
 import type { Coordinator } from '../../src/coordination/index.js';
 import { type Cases, Collected, keysUnder } from './support.js';
 
