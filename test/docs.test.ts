@@ -4,7 +4,7 @@ import { basename, dirname, join, relative, resolve } from 'node:path';
 import { test } from 'node:test';
 import { fileURLToPath } from 'node:url';
 import { pino } from 'pino';
-import { statusOf } from '../src/api/errors.js';
+import { toStatus } from '../src/api/errors.js';
 import { KvError, type KvErrorCode } from '../src/kv/errors.js';
 import { MemberError, type MemberErrorCode } from '../src/member/errors.js';
 import { Status } from '../src/rpc/status.js';
@@ -272,6 +272,6 @@ test('docs/reference/errors.md has the gRPC status and text that clients receive
       ? new KvError(code as KvErrorCode, '')
       : new MemberError(code as MemberErrorCode, '');
     const expected = { code: Status[status as keyof typeof Status], message: text };
-    assert.deepEqual(statusOf(error, logger), expected, code);
+    assert.deepEqual(toStatus(error, logger), expected, code);
   }
 });

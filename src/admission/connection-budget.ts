@@ -1,6 +1,6 @@
 import type { Socket } from 'node:net';
 import { type Clock, SystemClock } from '../lib/clock.js';
-import { wrappedSocketOf } from '../lib/private-fields.js';
+import { wrappedSocket } from '../lib/private-fields.js';
 import { remoteIp } from '../net/peer-address.js';
 import { CallerTree } from './callers.js';
 import type { ConnectionMemory } from './memory-budget.js';
@@ -105,7 +105,7 @@ export class ConnectionBudget {
 
   /** Called when a server has taken over the connection. */
   handOver(socket: Socket, connection: ServedConnection): void {
-    const place = this.#places.get(wrappedSocketOf(socket) ?? socket);
+    const place = this.#places.get(wrappedSocket(socket) ?? socket);
     if (!place) return;
     place.connection = connection;
     connection.memory.onUser = () => this.#onUser(place, connection);

@@ -150,7 +150,7 @@ export class StatusError extends Error {
  * Returns the status for a call whose handler threw `thrown`. An unknown error is a bug, and is
  * logged.
  */
-export function statusOf(thrown: unknown, logger: Logger): CallStatus {
+export function toStatus(thrown: unknown, logger: Logger): CallStatus {
   if (thrown instanceof StatusError) return thrown.status;
   const error = asKvError(thrown) ?? asError(thrown);
   if (error instanceof KvError) {

@@ -57,7 +57,7 @@ export async function saveDirectory(
     const name =
       log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(copy);
     store = await KvStoreOnDisk.open(copy, name, { create: false });
-    const kv = await applyLog(store, log, copy.locationOf(name));
+    const kv = await applyLog(store, log, copy.describeLocation(name));
     const chunks = backupChunks(store, kv.bytes, marker?.clusterId ?? 0n);
     await replaceFile(backup, async (file, partialPath) => {
       let savedBytes = 0;
@@ -97,7 +97,7 @@ async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>>
 }
 
 function copyPart(original: Disk, copy: Disk, name: string): Promise<void> {
-  return cp(original.locationOf(name), join(copy.path, name), {
+  return cp(original.describeLocation(name), join(copy.path, name), {
     recursive: true,
     dereference: true,
     mode: constants.COPYFILE_FICLONE,
@@ -117,8 +117,8 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
     // This covers both Raft databases, because the name of the second begins with the name of the
     // first.
     return asError(thrown).message.replaceAll(
-      copy.locationOf(FIRST_RAFT_DATABASE),
-      original.locationOf(FIRST_RAFT_DATABASE),
+      copy.describeLocation(FIRST_RAFT_DATABASE),
+      original.describeLocation(FIRST_RAFT_DATABASE),
     );
   }
 }

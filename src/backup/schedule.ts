@@ -318,7 +318,7 @@ export class ScheduledBackups {
       this.counts.completed++;
       const durationMs = Math.round(clock.now() - begunAt);
       logger.info(
-        { path: store.locationOf(name), revision, sizeBytes, durationMs },
+        { path: store.describeLocation(name), revision, sizeBytes, durationMs },
         'wrote backup',
       );
       return this.#written;

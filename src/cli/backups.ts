@@ -46,7 +46,7 @@ export async function listBackups(store: BackupStore) {
 
 async function listFiles(store: BackupStore) {
   const files = await store.list();
-  if (files === null) throw commandError(`${store.locationOf('')} does not exist`);
+  if (files === null) throw commandError(`${store.describeLocation('')} does not exist`);
   return files;
 }
 
@@ -55,7 +55,7 @@ async function listFiles(store: BackupStore) {
  * first.
  */
 export async function findBackup(store: BackupStore, name: string | null): Promise<ListedFile> {
-  const location = store.locationOf(name ?? '');
+  const location = store.describeLocation(name ?? '');
   if (name === null) {
     const [newest, other] = (await listBackups(store)).filter(({ isNewest }) => isNewest);
     if (newest === undefined) throw commandError(`${location} has no backup`);
@@ -82,7 +82,7 @@ export async function withLocalFile<T>(
   use: (path: string) => Promise<T>,
   handlesSignals = () => false,
 ): Promise<T> {
-  if (store.suffix === '' && !parseS3Url(store.locationOf(''))) {
+  if (store.suffix === '' && !parseS3Url(store.describeLocation(''))) {
     return use(await store.fetch(file, ''));
   }
   return withTemporaryFile(file.name, async (path, remove) => {

@@ -9,7 +9,7 @@ import { isExposed } from '../config/directories.js';
 import { ConfigError } from '../config/errors.js';
 import { parseAddress } from '../config/self-management.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
-import { hasSameUrls, type HostPort, parseS3Url, parseUrl, urlsOf } from '../config/urls.js';
+import { hasSameUrls, type HostPort, parseS3Url, parseUrl, toUrls } from '../config/urls.js';
 import { asError } from '../lib/errors.js';
 import { withParents } from '../lib/files.js';
 import { sendRequest } from '../lib/http.js';
@@ -255,7 +255,7 @@ function checkPeers(config: ServerConfig, members: ClusterCheck['members'], time
   // A member with data does not use --initial-cluster, so an error in it does not matter.
   const peers = current ?? (bootstrap instanceof ConfigError ? [] : bootstrap.members);
   const advice = current ? '' : 'unless it was removed from the cluster, ';
-  const ownUrls = urlsOf(config.initialAdvertisePeerUrls);
+  const ownUrls = toUrls(config.initialAdvertisePeerUrls);
   return Promise.all(
     peers
       .filter(({ name, peerURLs }) => name !== config.name && !hasSameUrls(peerURLs, ownUrls))

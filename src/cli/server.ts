@@ -5,13 +5,13 @@ import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'n
 import type * as Koffi from 'koffi';
 import { gatherOptions, reloadingReplicaOptions, resolveOptions } from '../config/config.js';
 import { readablePath } from '../config/credentials.js';
-import { directoriesOf, isExposed, prepareDataDir } from '../config/directories.js';
+import { listDirectories, isExposed, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import * as serverFlags from '../config/flags.js';
 import { heapLimits } from '../config/heap.js';
 import type { LoadedConfig } from '../config/server-config.js';
-import { urlsOf } from '../config/urls.js';
+import { toUrls } from '../config/urls.js';
 import { asError, RaftkvError } from '../lib/errors.js';
 import { IS_WINDOWS } from '../lib/files.js';
 import { formatId } from '../lib/ids.js';
@@ -82,7 +82,7 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     const { dataDir, walDir } = config;
     prepareDataDir(dataDir);
     if (walDir !== null) prepareDataDir(walDir, '--wal-dir');
-    const exposed = directoriesOf(config)
+    const exposed = listDirectories(config)
       .filter(isExposed)
       .map((path) => `${path} is accessible to other users; run chmod 700 ${path}`);
     const { openLogger } = await import('./logging.js');
@@ -133,8 +133,8 @@ async function serve(
       commit: COMMIT,
       node: process.version,
       dataDir: config.dataDir,
-      listenPeerUrls: urlsOf(config.listenPeerUrls),
-      listenClientUrls: urlsOf(config.listenClientUrls),
+      listenPeerUrls: toUrls(config.listenPeerUrls),
+      listenClientUrls: toUrls(config.listenClientUrls),
     },
     'starting member',
   );

@@ -32,7 +32,7 @@ import {
 } from './server-config.js';
 import { withTlsDefaults } from './tls.js';
 import { removeUnsupported } from './unsupported.js';
-import { urlsOf } from './urls.js';
+import { toUrls } from './urls.js';
 
 /**
  * Merges all sources: flags override environment variables, which override the file.
@@ -204,7 +204,7 @@ function derivedValue(key: OptionKey, config: ServerConfig): string | null {
     case 'listenPeerUrls':
     case 'initialAdvertisePeerUrls':
     case 'advertiseClientUrls':
-      return urlsOf(config[key]).join();
+      return toUrls(config[key]).join();
     case 'initialCluster':
       return config.bootstrap instanceof ConfigError
         ? null

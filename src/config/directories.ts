@@ -8,7 +8,7 @@ export interface Directories {
   readonly walDir: string | null;
 }
 
-export function directoriesOf({ dataDir, walDir }: Directories): string[] {
+export function listDirectories({ dataDir, walDir }: Directories): string[] {
   return walDir === null ? [dataDir] : [dataDir, walDir];
 }
 

@@ -3,7 +3,7 @@ import { ConfigError } from './errors.js';
 import type { GatheredOptions } from './flags.js';
 import { type OptionKey, options } from './options.js';
 import { lookUpService, type Resolver, systemResolver } from './srv.js';
-import { advertised, type HostPort, urlsOf } from './urls.js';
+import { advertised, type HostPort, toUrls } from './urls.js';
 
 /** DNS has no usable records for the members of the cluster. */
 class DiscoveryError extends RaftkvError {
@@ -66,7 +66,7 @@ async function discoverMembers(given: GivenOptions, resolver: Resolver): Promise
   }
   if (isListed) return members.join();
   throw new DiscoveryError(
-    `cannot find local member "${name}" (${urlsOf(own).join()}) ` +
+    `cannot find local member "${name}" (${toUrls(own).join()}) ` +
       `in SRV records of ${domain}: ${members.join()}`,
   );
 }

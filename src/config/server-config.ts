@@ -18,7 +18,7 @@ import {
   isLoopback,
   isWildcard,
   parseUrl,
-  urlsOf,
+  toUrls,
 } from './urls.js';
 
 /**
@@ -244,7 +244,7 @@ function resolveBootstrap(
 ): Bootstrap {
   const { name, initialCluster, initialClusterToken, listenPeerUrls } = values;
   if (initialCluster instanceof ConfigError) throw initialCluster;
-  const ownUrls = urlsOf(peerUrls);
+  const ownUrls = toUrls(peerUrls);
   const members = initialCluster ?? [{ name, peerURLs: ownUrls }];
   const own = members.find((member) => member.name === name);
   if (own === undefined) {

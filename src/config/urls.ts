@@ -73,7 +73,7 @@ export function withPort(at: HostPort, port: number): HostPort {
   return tcpUrl(at.host, port, at.isSecure);
 }
 
-export function urlsOf(places: readonly HostPort[]): string[] {
+export function toUrls(places: readonly HostPort[]): string[] {
   return places.map(({ url }) => url);
 }
 

@@ -23,7 +23,7 @@ const NO_HEADERS = new RequestHead([]);
  * What a call needs from its connection. `ServerConnection` documents the properties and methods.
  */
 export interface Connection extends ChargedConnection {
-  readonly server: Pick<ServerContext, 'logger' | 'statusOf'>;
+  readonly server: Pick<ServerContext, 'logger' | 'toStatus'>;
   readonly sender: Sender;
   readonly limit: ReceiveLimit;
   readonly peerAddress: string;

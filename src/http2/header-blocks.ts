@@ -53,8 +53,8 @@ export class HeaderBlocks<H extends Head> {
   openFlags = 0;
   readonly #fragments = new GrowingBuffer();
 
-  /** @param headOf builds the headers from a list of alternating names and values */
-  constructor(private readonly headOf: (fields: readonly string[]) => H) {}
+  /** @param createHead builds the headers from a list of alternating names and values */
+  constructor(private readonly createHead: (fields: readonly string[]) => H) {}
 
   /** The memory of an incomplete block. */
   get heldBytes(): number {
@@ -95,7 +95,7 @@ export class HeaderBlocks<H extends Head> {
     this.#lastKey = key;
     this.#lastHead = cached ?? null;
     if (cached) return cached;
-    const head = this.headOf(this.#decoder.decode(bytes, start, end));
+    const head = this.createHead(this.#decoder.decode(bytes, start, end));
     if (this.#decoder.generation !== this.#cacheGeneration) {
       this.#cacheGeneration = this.#decoder.generation;
       this.#cache.clear();

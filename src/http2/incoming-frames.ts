@@ -61,16 +61,16 @@ export class IncomingFrames<H extends Head> {
   #hasSettings = false;
 
   /**
-   * @param headOf builds the headers from a list of alternating names and values
+   * @param createHead builds the headers from a list of alternating names and values
    * @param preface the bytes expected before the first frame. Only clients send a preface
    */
   constructor(
     listener: FrameListener<H>,
-    headOf: (fields: readonly string[]) => H,
+    createHead: (fields: readonly string[]) => H,
     preface: Buffer = PREFACE,
   ) {
     this.#listener = listener;
-    this.#blocks = new HeaderBlocks(headOf);
+    this.#blocks = new HeaderBlocks(createHead);
     this.#reader = new FrameReader((type, flags, streamId, bytes, start, end) => {
       try {
         this.#take(type, flags, streamId, bytes, start, end);
@@ -162,7 +162,7 @@ export class IncomingFrames<H extends Head> {
     let from = start;
     let to = end;
     if ((flags & Flag.PADDED) !== 0) {
-      to -= paddingOf(bytes, start, end);
+      to -= paddingLength(bytes, start, end);
       from++;
     }
     if (from === to && !isLast) this.guard.onUselessFrame();
@@ -174,7 +174,7 @@ export class IncomingFrames<H extends Head> {
     let from = start;
     let to = end;
     if ((flags & Flag.PADDED) !== 0) {
-      to -= paddingOf(bytes, start, end);
+      to -= paddingLength(bytes, start, end);
       from++;
     }
     if ((flags & Flag.PRIORITY) !== 0) from += PRIORITY_BYTES;
@@ -222,7 +222,7 @@ export class IncomingFrames<H extends Head> {
 }
 
 /** The length of the padding of a padded frame. */
-function paddingOf(bytes: Buffer, start: number, end: number): number {
+function paddingLength(bytes: Buffer, start: number, end: number): number {
   const padding = start < end ? (bytes[start] as number) : Infinity;
   if (padding >= end - start) throw protocolError('more padding than frame');
   return padding;
@@ -297,7 +297,7 @@ export class FrameReader {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
     for (let checkAt = BYTES_PER_CHECK; at < chunk.length && !this.#isPaused;) {
-      const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : sizeOf(chunk, at);
+      const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : frameSize(chunk, at);
       if (at + size > chunk.length) {
         this.#keep(chunk, at, size);
         return chunk.length;
@@ -341,7 +341,7 @@ export class FrameReader {
       at += taken;
       this.#partialBytes += taken;
       if (this.#partialBytes < partial.length) return at;
-      const size = sizeOf(partial, 0);
+      const size = frameSize(partial, 0);
       if (size > partial.length) {
         this.#keep(partial, 0, size);
       } else {
@@ -370,7 +370,7 @@ export class FrameReader {
 }
 
 /** The size of the frame at position `at`, including its header. */
-function sizeOf(bytes: Buffer, at: number): number {
+function frameSize(bytes: Buffer, at: number): number {
   const length = bytes.readUIntBE(at, 3);
   if (length > MAX_FRAME_BYTES) {
     throw new ConnectionError(ErrorCode.FRAME_SIZE_ERROR, `a frame of ${length} bytes`);

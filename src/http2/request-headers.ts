@@ -114,7 +114,7 @@ export class RequestHead implements Head {
     } else if (name === 'grpc-encoding') {
       this.encoding = value;
     } else if (name === 'grpc-timeout') {
-      this.timeoutMs = timeoutMsOf(value);
+      this.timeoutMs = parseTimeout(value);
     } else if (name === 'content-length') {
       this.#addContentLength(value);
     }
@@ -127,7 +127,7 @@ export class RequestHead implements Head {
 }
 
 /** Parses a `grpc-timeout`. NaN if it is malformed. */
-function timeoutMsOf(value: string): number {
+function parseTimeout(value: string): number {
   const [, digits, unit = ''] = TIMEOUT.exec(value) ?? [];
   return Number(digits) * (MS_PER_UNIT[unit] ?? NaN);
 }

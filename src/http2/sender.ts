@@ -254,7 +254,7 @@ export class Sender {
   }
 }
 
-function prefixOf(message: Uint8Array): Buffer {
+function messagePrefix(message: Uint8Array): Buffer {
   const prefix = Buffer.alloc(MESSAGE_PREFIX_BYTES);
   prefix.writeUInt32BE(message.length, 1);
   return prefix;
@@ -302,7 +302,7 @@ export class Outgoing {
   /** Queues a message with its prefix. */
   push(message: Uint8Array): void {
     const parts = (this.#parts ??= new Fifo());
-    const prefix = prefixOf(message);
+    const prefix = messagePrefix(message);
     if (message.length < MIN_PART_BYTES) {
       const joined = this.#joinedWith(prefix.length + message.length, parts);
       joined.bytes.set(prefix, joined.end);

@@ -9,7 +9,7 @@ export interface GrpcServerOptions {
   /** What clients can call. */
   readonly tables: readonly ServiceTable[];
   /** Converts an error that a handler throws into the status that the client sees. */
-  readonly statusOf: (error: Error) => CallStatus;
+  readonly toStatus: (error: Error) => CallStatus;
   /** The largest request that may enter the log (`--max-request-bytes`). */
   readonly maxRequestBytes: number;
   /** The flow control window for the DATA of one call. */

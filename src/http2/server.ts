@@ -149,9 +149,9 @@ export class GrpcServer {
  * @param paths the paths of all known methods
  */
 function unknownMethodStatuses(paths: readonly string[]): (path: string) => CallStatus {
-  const services = new Set(paths.map((path) => partsOf(path)[0]));
+  const services = new Set(paths.map((path) => splitPath(path)[0]));
   return (path) => {
-    const [service, method] = partsOf(path);
+    const [service, method] = splitPath(path);
     if (method === undefined) {
       return {
         code: Status.UNIMPLEMENTED,
@@ -169,7 +169,7 @@ function unknownMethodStatuses(paths: readonly string[]): (path: string) => Call
  * Splits `/package.Service/Method` into service and method. Without a second slash, the method is
  * undefined.
  */
-function partsOf(path: string): [service: string, method: string | undefined] {
+function splitPath(path: string): [service: string, method: string | undefined] {
   const name = path.startsWith('/') ? path.slice(1) : path;
   const slash = name.lastIndexOf('/');
   return slash < 0 ? [name, undefined] : [name.slice(0, slash), name.slice(slash + 1)];

@@ -98,7 +98,7 @@ export class StreamCall extends Call implements ServerStream {
     try {
       run();
     } catch (thrown) {
-      this.end(this.connection.server.statusOf(asError(thrown)));
+      this.end(this.connection.server.toStatus(asError(thrown)));
     }
   }
 }

@@ -74,7 +74,7 @@ export class UnaryCall extends Call implements UnaryContext {
     try {
       this.handler(request, this, this.reply);
     } catch (thrown) {
-      this.reply(this.connection.server.statusOf(asError(thrown)));
+      this.reply(this.connection.server.toStatus(asError(thrown)));
     }
   }
 

@@ -1,4 +1,4 @@
-import { tagOf, VARINT, WireReader } from '../rpc/wire.js';
+import { fieldTag, VARINT, WireReader } from '../rpc/wire.js';
 import { compacted } from './errors.js';
 import type { KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
@@ -25,7 +25,7 @@ export interface Span {
   readonly last: number;
 }
 
-const MOD_REVISION = tagOf(3, VARINT);
+const MOD_REVISION = fieldTag(3, VARINT);
 
 /**
  * The history of all changes, for watches. Complete from the compact revision on. Reads below the

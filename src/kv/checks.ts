@@ -8,7 +8,7 @@ import {
   type RequestOp,
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
-import { DELIMITED, tagOf, WireReader } from '../rpc/wire.js';
+import { DELIMITED, fieldTag, WireReader } from '../rpc/wire.js';
 import { emptyOperation, KvError } from './errors.js';
 import { compareKeys, FROM_KEY, type KeyString } from './key.js';
 import { bySize, KeySet } from './key-set.js';
@@ -76,10 +76,10 @@ export function checkTxn(request: TxnRequest, maxOps: number): void {
 const NESTED_OPS_FACTOR = 128;
 /** The tag and the length of an empty message. */
 const MIN_OPERATION_BYTES = 2;
-const COMPARE = tagOf(1, DELIMITED);
-const SUCCESS = tagOf(2, DELIMITED);
-const FAILURE = tagOf(3, DELIMITED);
-const REQUEST_TXN = tagOf(4, DELIMITED);
+const COMPARE = fieldTag(1, DELIMITED);
+const SUCCESS = fieldTag(2, DELIMITED);
+const FAILURE = fieldTag(3, DELIMITED);
+const REQUEST_TXN = fieldTag(4, DELIMITED);
 
 /**
  * Counts the operations of an encoded transaction before it is decoded. One request could otherwise
@@ -204,7 +204,7 @@ class BranchChanges {
    * @throws KvError KV_DUPLICATE_KEY
    */
   addNested(nested: BranchChanges): void {
-    if (this.#hasSamePut(nested) || this.#deletesPutOf(nested)) throw duplicateKey();
+    if (this.#hasSamePut(nested) || this.#deletesNestedPut(nested)) throw duplicateKey();
     this.addUnchecked(nested);
   }
 
@@ -226,7 +226,7 @@ class BranchChanges {
     return smaller.keysArray().some((key) => larger.has(key));
   }
 
-  #deletesPutOf(nested: BranchChanges): boolean {
+  #deletesNestedPut(nested: BranchChanges): boolean {
     const puts = nested.#puts;
     if (puts.size <= this.#deletes.size) {
       return puts.keysArray().some((key) => this.#deletes.covers({ key, rangeEnd: '' }));

@@ -5,7 +5,7 @@ import {
 } from '../rpc/generated/etcdserverpb.js';
 import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { EMPTY } from '../rpc/message.js';
-import { endOf, type KeyString } from './key.js';
+import { exclusiveEnd, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import type { StepBudget, Steps } from './steps.js';
@@ -38,7 +38,7 @@ export function* isConditionTrue(
     yield* visitInSteps(
       mvcc.index,
       compare.key,
-      endOf(compare.key, compare.rangeEnd),
+      exclusiveEnd(compare.key, compare.rangeEnd),
       visit,
       budget,
     );

@@ -1,5 +1,5 @@
 import { BTree } from '../lib/btree.js';
-import { compareKeys, endOf, type KeyRange, type KeyString, NO_END } from './key.js';
+import { compareKeys, exclusiveEnd, type KeyRange, type KeyString, NO_END } from './key.js';
 
 /**
  * A set of keys, made of ranges. Overlapping and adjacent ranges are merged.
@@ -27,7 +27,7 @@ export class KeySet {
   covers({ key, rangeEnd }: KeyRange): boolean {
     const end = this.#ends.getPairOrNextLower(key)?.[1];
     if (end === undefined || key >= end) return false;
-    return rangeEnd === '' || (endOf(key, rangeEnd) ?? NO_END) <= end;
+    return rangeEnd === '' || (exclusiveEnd(key, rangeEnd) ?? NO_END) <= end;
   }
 
   /** Whether any of the merged ranges satisfies the predicate. */
@@ -36,7 +36,7 @@ export class KeySet {
   }
 
   add({ key, rangeEnd }: KeyRange): void {
-    let end = endOf(key, rangeEnd) ?? NO_END;
+    let end = exclusiveEnd(key, rangeEnd) ?? NO_END;
     if (end <= key) return;
     const before = this.#ends.getPairOrNextLower(key);
     const from = before !== undefined && before[1] >= key ? before[0] : key;

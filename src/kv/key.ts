@@ -10,11 +10,11 @@ export interface KeyRange {
   readonly rangeEnd: KeyString;
 }
 
-export function keyOf(bytes: Uint8Array): KeyString {
+export function toKeyString(bytes: Uint8Array): KeyString {
   return Buffer.from(bytes.buffer, bytes.byteOffset, bytes.byteLength).toString('latin1');
 }
 
-export function bytesOf(key: KeyString): Buffer {
+export function keyToBytes(key: KeyString): Buffer {
   return Buffer.from(key, 'latin1');
 }
 
@@ -24,7 +24,7 @@ export const FROM_KEY: KeyString = '\0';
 /**
  * The exclusive end of the range that `key` and `range_end` of a request describe; null: no end.
  */
-export function endOf(key: KeyString, rangeEnd: KeyString): KeyString | null {
+export function exclusiveEnd(key: KeyString, rangeEnd: KeyString): KeyString | null {
   if (rangeEnd === '') return keyAfter(key);
   return rangeEnd === FROM_KEY ? null : rangeEnd;
 }

@@ -7,7 +7,7 @@ import {
 import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { EMPTY } from '../rpc/message.js';
 import { compacted, futureRevision } from './errors.js';
-import { endOf, type KeyString } from './key.js';
+import { exclusiveEnd, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import type { Mvcc } from './mvcc.js';
 import { FIELD_BYTES, type KvResult, MAX_REPLY_BYTES, ReplyLimit } from './results.js';
@@ -200,7 +200,7 @@ class RangeRead {
   ) {
     const { key, rangeEnd } = request;
     if (rangeEnd !== '' && at === mvcc.visibleRevision) {
-      this.#indexCount = mvcc.index.count(key, endOf(key, rangeEnd));
+      this.#indexCount = mvcc.index.count(key, exclusiveEnd(key, rangeEnd));
     }
   }
 
@@ -254,7 +254,7 @@ class RangeRead {
     const scan = visitInSteps(
       mvcc.index,
       request.key,
-      endOf(request.key, request.rangeEnd),
+      exclusiveEnd(request.key, request.rangeEnd),
       visit,
       budget,
     );
@@ -438,7 +438,7 @@ export function readRangePart(mvcc: Mvcc, request: RangeRequest): RangePart {
   let visited = 0;
   let bytes = 0;
   let nextKey: KeyString | null = null;
-  mvcc.index.visit(request.key, endOf(request.key, request.rangeEnd), (key, history) => {
+  mvcc.index.visit(request.key, exclusiveEnd(request.key, request.rangeEnd), (key, history) => {
     if (kvs.length >= maxKeys || bytes >= PART_BYTES || visited >= PART_VISITED_KEYS) {
       nextKey = key;
       return true;

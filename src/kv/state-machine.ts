@@ -222,7 +222,7 @@ export class KvStateMachine {
   }
 
   /** Returns the permission checker for `caller`, or null while authentication is disabled. */
-  permissionsOf(caller: Credentials | null): CallerPermissions | null {
+  permissionsFor(caller: Credentials | null): CallerPermissions | null {
     return callerPermissions(this.#tables.auth, caller, this.#mvcc.leases);
   }
 

@@ -9,7 +9,7 @@ import {
   type TxnRequest,
 } from '../rpc/generated/etcdserverpb.js';
 import { KvError } from './errors.js';
-import { endOf, type KeyRange, type KeyString } from './key.js';
+import { exclusiveEnd, type KeyRange, type KeyString } from './key.js';
 import type { KeyIndex } from './key-index.js';
 import { hasFilters } from './range.js';
 import type { RecordTotals } from './revision-store.js';
@@ -182,7 +182,7 @@ class TxnCost {
   /** @param maxLiveKeys the visit ends after this many existing keys */
   #keysIn({ key, rangeEnd }: KeyRange, maxLiveKeys = Infinity): number {
     if (rangeEnd === '' || maxLiveKeys === 0) return 0;
-    const end = endOf(key, rangeEnd);
+    const end = exclusiveEnd(key, rangeEnd);
     const live = this.index.count(key, end);
     const deleted = this.countsDeleted ? this.index.countIndexed(key, end) - live : 0;
     this.mostDeletedKeys = Math.max(this.mostDeletedKeys, deleted);
@@ -246,7 +246,7 @@ class ValueReads {
     this.#keysLeft = Math.max(this.#keysLeft, MEASURED_KEYS_OF_RANGE);
     let sum = 0;
     let largest = 0;
-    this.index.visit(key, endOf(key, rangeEnd), (_key, history) => {
+    this.index.visit(key, exclusiveEnd(key, rangeEnd), (_key, history) => {
       const bytes = history.liveBytesAt(revision);
       sum += bytes;
       largest = Math.max(largest, bytes);

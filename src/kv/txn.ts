@@ -7,7 +7,7 @@ import type {
 import { KeyValue } from '../rpc/generated/mvccpb.js';
 import { isConditionTrue } from './conditions.js';
 import { compacted, emptyOperation, futureRevision, keyNotFound } from './errors.js';
-import { endOf, type KeyString } from './key.js';
+import { exclusiveEnd, type KeyString } from './key.js';
 import { type KeyHistory, visitInSteps } from './key-index.js';
 import { NO_LEASE } from './lease-table.js';
 import type { Mvcc } from './mvcc.js';
@@ -278,7 +278,7 @@ export function* deleteRange(
     yield* visitInSteps(
       mvcc.index,
       request.key,
-      endOf(request.key, request.rangeEnd),
+      exclusiveEnd(request.key, request.rangeEnd),
       remove,
       budget,
     );

@@ -21,7 +21,7 @@ import { MAX_HASHED_LENGTH } from './seeded-map.js';
  * Returns the TCP or Unix socket underlying a TLS socket, or null for other sockets. Node.js has no
  * public API for this.
  */
-export function wrappedSocketOf(socket: Socket): Socket | null {
+export function wrappedSocket(socket: Socket): Socket | null {
   return (socket as Socket & { readonly _parent: Socket | null })._parent;
 }
 

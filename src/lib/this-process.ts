@@ -13,6 +13,6 @@ export function thisProcess(): ProcessInfo {
 }
 
 /** For code that must not read the clock of the machine, as `new Date()` would. */
-export function dateOf(time: number | string): Date {
+export function toDate(time: number | string): Date {
   return new Date(time);
 }

@@ -16,15 +16,15 @@ export function voterCountProblem(voters: number): string | null {
  *
  * @param sets the set of voters, or the new and the old set during a joint change
  */
-export function toleranceOf<Voter>(
+export function failureTolerance<Voter>(
   sets: readonly (readonly Voter[])[],
   isHealthy: (voter: Voter) => boolean,
 ): number {
-  return Math.min(...sets.map((set) => set.filter(isHealthy).length - majorityOf(set.length)));
+  return Math.min(...sets.map((set) => set.filter(isHealthy).length - majoritySize(set.length)));
 }
 
 /** The size of a majority of `voters` members. */
-export function majorityOf(voters: number): number {
+export function majoritySize(voters: number): number {
   return Math.floor(voters / 2) + 1;
 }
 
@@ -57,6 +57,6 @@ export function hostOf({ peerURLs: [url = ''] }: Location): string {
 }
 
 /** Members with the same failure domain fail together. */
-export function failureDomainOf(member: Location): string {
+export function failureDomain(member: Location): string {
   return member.zone || hostOf(member);
 }

@@ -3,7 +3,7 @@
  * aside.
  */
 import { formatId } from '../lib/ids.js';
-import { majorityOf } from '../lib/voters.js';
+import { majoritySize } from '../lib/voters.js';
 import { MemberError } from '../member/errors.js';
 import { isSameCluster, relate } from '../member/identity/cluster-identity.js';
 import { REMOVED_TEXT } from '../member/membership/membership.js';
@@ -195,7 +195,7 @@ function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
   const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
   // After a restore, only the member that performed the restore has the data at first.
-  return !present.some(hasData) || presentVoters.length < majorityOf(voters.length);
+  return !present.some(hasData) || presentVoters.length < majoritySize(voters.length);
 }
 
 function hasData({ cluster, firstRevision }: Replica): boolean {

@@ -15,7 +15,7 @@ import { requireSupported } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import { type MemberDisk, openMemberDisk } from '../member/member-disk.js';
 import { RaftLog } from '../raft/log.js';
-import { memberIdsOf } from '../raft/messages.js';
+import { allMemberIds } from '../raft/messages.js';
 import { hasQuorum } from '../raft/node.js';
 import type { Disk } from '../storage/disk.js';
 import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../storage/member-store.js';
@@ -99,7 +99,7 @@ async function repair(
   const data = await openMemberDisk(identity, disk, { logger, isAlone: true });
   try {
     const { configuration } = new RaftLog(data.loaded.snapshot, data.loaded.entries);
-    if (!memberIdsOf(configuration).includes(memberId)) {
+    if (!allMemberIds(configuration).includes(memberId)) {
       throw cannotRepair(
         'the member was removed, or has not received its data; use another member',
       );

@@ -6,7 +6,7 @@ import { type Bootstrap, requireBootstrap } from '../config/server-config.js';
 import { hasSameUrls } from '../config/urls.js';
 import type { MemberRecord } from '../kv/members.js';
 import { formatId, formatPaddedId } from '../lib/ids.js';
-import { majorityOf } from '../lib/voters.js';
+import { majoritySize } from '../lib/voters.js';
 import { requireSupported, requireUpToDate } from '../member/command-version.js';
 import { MemberError } from '../member/errors.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
@@ -246,7 +246,7 @@ function fromOtherClusters(clusterId: bigint, answers: readonly MemberAnswer[]) 
 /** Whether `voters` lack a majority without those at whose URLs another cluster answers. */
 function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnswer[]): boolean {
   const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
-  return voters.length - lost.length < majorityOf(voters.length);
+  return voters.length - lost.length < majoritySize(voters.length);
 }
 
 /** Finds the cluster that this member was added to, and compares it with the list, as etcd does. */

@@ -76,7 +76,7 @@ export interface MemberApi {
    */
   readonly isUpToDate: boolean;
   /** Breaks down the duration of a call that has just ended. The times are clock readings (ms). */
-  stagesOf(call: RequestContext, begunAt: number, endedAt: number): RequestStages;
+  measureStages(call: RequestContext, begunAt: number, endedAt: number): RequestStages;
 
   /**
    * Appends a write to the log and calls back when this member has applied it. If the member is

@@ -25,8 +25,8 @@ export class MemberAuth {
   }
 
   /** Checks the permissions of `caller`. Null while authentication is disabled. */
-  permissionsOf(caller: Credentials | null): CallerPermissions | null {
-    return this.context.kv().permissionsOf(caller);
+  permissionsFor(caller: Credentials | null): CallerPermissions | null {
+    return this.context.kv().permissionsFor(caller);
   }
 
   /**

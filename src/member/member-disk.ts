@@ -246,7 +246,7 @@ export class KeySpace {
     try {
       const found = await this.#recordedDamage();
       if (found !== null) {
-        const location = this.disk.locationOf(this.#database);
+        const location = this.disk.describeLocation(this.#database);
         throw new DamageError(location, 'damage was found before this start', found);
       }
       const kv = await this.#load();

@@ -13,7 +13,7 @@ import { requireUploadFits } from './maintenance/restore-check.js';
 import { type MemberDisk, openMemberDisk } from './member-disk.js';
 import { REMOVED_TEXT } from './membership/membership.js';
 import type { MemberOptions } from './options.js';
-import { stagesOf } from './requests/stages.js';
+import { measureStages } from './requests/stages.js';
 import { wire } from './wiring.js';
 
 export interface MemberPorts extends Environment {
@@ -207,8 +207,8 @@ export class Member implements MemberApi {
     return this.kv().settings.voters;
   }
 
-  readonly stagesOf: MemberApi['stagesOf'] = (call, begunAt, endedAt) =>
-    stagesOf(call, this.consensus.entryTimes, begunAt, endedAt);
+  readonly measureStages: MemberApi['measureStages'] = (call, begunAt, endedAt) =>
+    measureStages(call, this.consensus.entryTimes, begunAt, endedAt);
 
   readonly rangePart: MemberApi['rangePart'] = (request, call) =>
     promised((done) => this.#parts.queries.rangePart(request, call, done));

@@ -1,6 +1,6 @@
 import { FIRST_COMMAND_VERSION } from '../kv/commands.js';
 import { formatId } from '../lib/ids.js';
-import { memberIdsOf } from '../raft/messages.js';
+import { allMemberIds } from '../raft/messages.js';
 import { hasQuorum, hasVote, type RaftNode } from '../raft/node.js';
 import type { MemberStatus, RepairResponse } from '../rpc/generated/raftkv.status.js';
 import type { MemberContext } from './context.js';
@@ -113,7 +113,7 @@ export class Repair {
   #judge(survivors: ReadonlyMap<bigint, MemberStatus>, rival: bigint | undefined) {
     const { memberId, name, consensus, kv } = this.context;
     const { configuration, log } = consensus;
-    if (!memberIdsOf(configuration).includes(memberId) || kv().members().length === 0) {
+    if (!allMemberIds(configuration).includes(memberId) || kv().members().length === 0) {
       return { refusal: `${name} was removed, or has no usable data; use another member` };
     }
     const isLed = [...survivors.values()].some(({ leaderId }) => leaderId !== 0n);

@@ -201,7 +201,7 @@ function consensusMetrics({ status, consensus, meters }: Member): Metrics {
     ),
     raftkv_follower_healthy: gauge(
       'Whether a follower stores entries in time. Only the leader reports it.',
-      followers.map(([id]) => [{ To: formatId(id) }, consensus.healthOf(id).isHealthy]),
+      followers.map(([id]) => [{ To: formatId(id) }, consensus.memberHealth(id).isHealthy]),
     ),
   };
 }

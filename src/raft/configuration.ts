@@ -1,4 +1,4 @@
-import { majorityOf } from '../lib/voters.js';
+import { majoritySize } from '../lib/voters.js';
 import type { RaftLog } from './log.js';
 import {
   type Configuration,
@@ -45,7 +45,7 @@ export function quorumReached(
 function hasMajority(voters: readonly MemberId[], claim: (voter: MemberId) => boolean): boolean {
   let agreeing = 0;
   for (const voter of voters) if (claim(voter)) agreeing++;
-  return agreeing >= majorityOf(voters.length);
+  return agreeing >= majoritySize(voters.length);
 }
 
 function majorityReached(

@@ -74,7 +74,7 @@ export function configurationFrom({
 }
 
 /** The ids of all members, the voters first. */
-export function memberIdsOf({ voters, learners }: Configuration): MemberId[] {
+export function allMemberIds({ voters, learners }: Configuration): MemberId[] {
   return [...voters, ...learners];
 }
 

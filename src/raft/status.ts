@@ -111,7 +111,7 @@ export class RaftStatus {
    * Whether a member stores entries in time. Unless this member is the leader, it reports every
    * member as unhealthy.
    */
-  healthOf(id: MemberId): FollowerHealth {
+  memberHealth(id: MemberId): FollowerHealth {
     return judgeHealth(this.#raft, id);
   }
 

@@ -29,7 +29,7 @@ export class MalformedMessageError extends Error {
 }
 
 /** The encoded tag of a field. */
-export function tagOf(field: number, wireType: number): number {
+export function fieldTag(field: number, wireType: number): number {
   return field * 8 + wireType;
 }
 
@@ -107,7 +107,7 @@ export class WireReader {
     if (field === 0) {
       throw malformed(`proto: ${message}: illegal tag ${field} (wire type ${wireType})`);
     }
-    return tagOf(field, wireType);
+    return fieldTag(field, wireType);
   }
 
   /** Reads a 64-bit integer. Returns the nearest safe integer. */
@@ -385,7 +385,7 @@ export class WireWriter {
   key(field: number, value: string | undefined, isPresent = false): this {
     if (value === undefined || (value === '' && !isPresent)) return this;
     this.#reserve(MAX_SCALAR_BYTES + value.length);
-    this.#position = writeVarint(this.#bytes, this.#position, tagOf(field, DELIMITED));
+    this.#position = writeVarint(this.#bytes, this.#position, fieldTag(field, DELIMITED));
     this.#position = writeVarint(this.#bytes, this.#position, value.length);
     this.#position += this.#bytes.write(value, this.#position, 'latin1');
     return this;
@@ -407,7 +407,7 @@ export class WireWriter {
     let size = 0;
     for (const part of parts) size += part.length;
     this.#reserve(MAX_SCALAR_BYTES + size);
-    this.#position = writeVarint(this.#bytes, this.#position, tagOf(field, DELIMITED));
+    this.#position = writeVarint(this.#bytes, this.#position, fieldTag(field, DELIMITED));
     this.#position = writeVarint(this.#bytes, this.#position, size);
     for (const part of parts) {
       this.#bytes.set(part, this.#position);
@@ -475,7 +475,7 @@ export class WireWriter {
   /** Writes only the tag of a field. */
   tag(field: number, wireType: number): void {
     this.#reserve(MAX_SCALAR_BYTES);
-    this.#position = writeVarint(this.#bytes, this.#position, tagOf(field, wireType));
+    this.#position = writeVarint(this.#bytes, this.#position, fieldTag(field, wireType));
   }
 
   #reserve(size: number): void {

@@ -5,7 +5,7 @@ import {
   type InitialMember,
 } from '../config/initial-cluster.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { hasSameUrls, urlsOf } from '../config/urls.js';
+import { hasSameUrls, toUrls } from '../config/urls.js';
 import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
@@ -34,10 +34,10 @@ export function logIgnoredOptions(config: ServerConfig, member: Member, logger: 
       stored: initialClusterText(members),
     });
   } else if (initialCluster !== null) {
-    const peerUrlsOf = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
-    compare('--initial-cluster', peerUrlsOf(initialCluster), peerUrlsOf(members));
+    const allPeerUrls = (all: readonly InitialMember[]) => all.flatMap(({ peerURLs }) => peerURLs);
+    compare('--initial-cluster', allPeerUrls(initialCluster), allPeerUrls(members));
   }
-  const advertised = urlsOf(config.initialAdvertisePeerUrls);
+  const advertised = toUrls(config.initialAdvertisePeerUrls);
   compare('--initial-advertise-peer-urls', advertised, own.peerURLs);
   // The token is not stored, but the ids of the initial members depend on it.
   if (!members.some(({ id, peerURLs }) => id === deriveMemberId(peerURLs, initialClusterToken))) {

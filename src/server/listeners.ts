@@ -6,7 +6,7 @@ import { httpRoutes, metricsRoutes, servedElsewhere } from '../api/http/routes.j
 import { ConfigError } from '../config/errors.js';
 import { heapLimits } from '../config/heap.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
-import { type HostPort, urlsOf, withPort } from '../config/urls.js';
+import { type HostPort, toUrls, withPort } from '../config/urls.js';
 import type { Resources } from '../lib/resources.js';
 import { VERSION } from '../lib/version.js';
 import type { Member } from '../member/member.js';
@@ -69,7 +69,7 @@ export async function openClientListeners(
 
   const metricsServer = await listenForHttp({
     ...port,
-    listenUrls: urlsOf(config.listenMetricsUrls),
+    listenUrls: toUrls(config.listenMetricsUrls),
     http: metricsRoutes(routes),
     connections: new ConnectionBudget(limits.metrics),
   });
@@ -82,14 +82,14 @@ export async function openClientListeners(
   const http = httpRoutes(config.enableGrpcGateway ? { ...routes, gateway, console } : routes);
   const httpServer = await listenForHttp({
     ...port,
-    listenUrls: urlsOf(listenClientHttpUrls),
+    listenUrls: toUrls(listenClientHttpUrls),
     http,
   });
   resources.add(() => httpServer.close(0));
   const server = await listenForClients({
     ...port,
     ...grpc,
-    listenUrls: urlsOf(config.listenClientUrls),
+    listenUrls: toUrls(config.listenClientUrls),
     http: listenClientHttpUrls.length > 0 ? servedElsewhere(VERSION) : http,
     onDrain: () => gateway.drain(),
     maxConcurrentStreams: config.maxConcurrentStreams,

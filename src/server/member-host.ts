@@ -1,7 +1,7 @@
 import { MAX_BUDGET_BYTES, MemoryBudget } from '../admission/memory-budget.js';
 import { containerLimit, heapLimits, MIN_CONTAINER_BYTES, requireHeapFor } from '../config/heap.js';
 import type { ServerConfig } from '../config/server-config.js';
-import { urlsOf } from '../config/urls.js';
+import { toUrls } from '../config/urls.js';
 import { TICK_MS, TickClock } from '../lib/clock.js';
 import { CACHE_BYTES, MAX_UNFLUSHED_BYTES, MIN_FREE_BYTES } from '../lib/limits.js';
 import type { Logger } from '../lib/logger.js';
@@ -133,7 +133,7 @@ export async function prepareMember(
 /** An embedded member without listen URLs uses its advertised ones when it has peers. */
 function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): readonly string[] {
   const members = member.members();
-  if (listenPeerUrls.length > 0 || members.length <= 1) return urlsOf(listenPeerUrls);
+  if (listenPeerUrls.length > 0 || members.length <= 1) return toUrls(listenPeerUrls);
   return members.find(({ id }) => id === member.memberId)?.peerURLs ?? [];
 }
 
@@ -175,7 +175,7 @@ function memberOptions(config: ServerConfig, identity: NewIdentity): MemberOptio
     ...identity,
     name: config.name,
     zone: config.zone,
-    clientURLs: urlsOf(config.advertiseClientUrls),
+    clientURLs: toUrls(config.advertiseClientUrls),
     ...(config.selfManagement && { selfManagement: config.selfManagement }),
     strictReconfigCheck: config.strictReconfigCheck,
     maxLearners: config.maxLearners,

@@ -1,6 +1,6 @@
 import { isIP } from 'node:net';
 import type { ServerConfig } from '../config/server-config.js';
-import { type HostPort, isWildcard, urlsOf, withHost } from '../config/urls.js';
+import { type HostPort, isWildcard, toUrls, withHost } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import type { Network } from '../lifecycle/ports.js';
 import { DESCRIBE_TIMEOUT_MS, type Discovery } from '../lifecycle/survey.js';
@@ -57,7 +57,7 @@ export class PeerNetwork implements Network {
     const host = (given ?? this.#derivedHost) || 'localhost';
     const complete = (at: HostPort) => (isWildcard(at.host) ? withHost(at, host) : at);
     const initialAdvertisePeerUrls = config.initialAdvertisePeerUrls.map(complete);
-    const peerURLs = urlsOf(initialAdvertisePeerUrls);
+    const peerURLs = toUrls(initialAdvertisePeerUrls);
     logger.info({ name: config.name, peerURLs }, 'advertising this replica');
     const advertiseClientUrls = config.advertiseClientUrls.map(complete);
     return { ...config, initialAdvertisePeerUrls, advertiseClientUrls };
@@ -73,7 +73,7 @@ export class PeerNetwork implements Network {
     const { config } = this.setup;
     const isStatic = config.selfManagement === null;
     return {
-      discover: async () => (isStatic ? otherPeerUrls(config) : urlsOf(await this.#find(signal))),
+      discover: async () => (isStatic ? otherPeerUrls(config) : toUrls(await this.#find(signal))),
       describe: async (url, timeoutMs = DESCRIBE_TIMEOUT_MS) => {
         const at = this.#discovered.find((one) => one.url === url);
         // A connection to a name that discovery could not resolve might still succeed. But it would

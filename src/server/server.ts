@@ -1,10 +1,10 @@
 import { removeDownload, RestoreSource } from '../backup/restore/source.js';
 import { openBackupStore } from '../backup/stores/location.js';
 import { NO_RESTORE } from '../config/backups.js';
-import { directoriesOf } from '../config/directories.js';
+import { listDirectories } from '../config/directories.js';
 import { heapLimits } from '../config/heap.js';
 import { clientSideUrls, type ServerConfig } from '../config/server-config.js';
-import { urlsOf } from '../config/urls.js';
+import { toUrls } from '../config/urls.js';
 import { SystemClock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
 import { SystemRandom } from '../lib/random.js';
@@ -104,7 +104,7 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
   const { dataDir, walDir, restoreFrom, backups, backupKeyFile } = config;
   // If the disk is full, garbage is removed first.
   const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
-  for (const path of directoriesOf(config)) {
+  for (const path of listDirectories(config)) {
     await waitForDiskSpace(path, logger, signal, makeRoom);
   }
   const directory = await openDataDirectory(dataDir, {
@@ -120,7 +120,7 @@ async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Ser
   const source = { config, disk, clock: new SystemClock(), logger, openStore, signal };
   return {
     disk,
-    peerURLs: urlsOf(config.initialAdvertisePeerUrls).sort(),
+    peerURLs: toUrls(config.initialAdvertisePeerUrls).sort(),
     restorer: () => (mayRestore ? new RestoreSource(source) : null),
     prepare: (identity, hasData) => prepareMember(startup, directory, identity, hasData),
   };

@@ -2,7 +2,7 @@ import { ConnectionBudget } from '../admission/connection-budget.js';
 import { listenForHttp, type OpenListener } from '../api/http/listen.js';
 import { waitingRoutes } from '../api/http/routes.js';
 import { clientSideUrls } from '../config/server-config.js';
-import { urlsOf } from '../config/urls.js';
+import { toUrls } from '../config/urls.js';
 import { VERSION } from '../lib/version.js';
 import type { WaitingPorts } from '../lifecycle/ports.js';
 import type { Replica } from '../rpc/generated/raftkv.join.js';
@@ -42,7 +42,7 @@ export class Waiting implements WaitingPorts {
     const { config, clientTls, logger } = this.setup;
     const options = { logger, version: VERSION, access: httpAccess(config) };
     this.#probes ??= await listenForHttp({
-      listenUrls: urlsOf(clientSideUrls(config)),
+      listenUrls: toUrls(clientSideUrls(config)),
       http: waitingRoutes(options, () => this.#reason),
       tls: clientTls?.server ?? null,
       connections: new ConnectionBudget(connectionLimits().clients),
@@ -60,7 +60,7 @@ export class Waiting implements WaitingPorts {
     const { config, peerTls } = this.setup;
     await this.openProbes();
     this.#peerPort ??= await openPeerPort(this.setup, {
-      listenUrls: urlsOf(config.listenPeerUrls),
+      listenUrls: toUrls(config.listenPeerUrls),
       tls: peerTls?.server ?? null,
       maxConnections: connectionLimits().peers,
       join: { describe, admit: () => Promise.reject(new Error('it is not a member yet')) },

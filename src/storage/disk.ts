@@ -105,7 +105,7 @@ export interface Disk {
   /** The path of the directory, for use in messages. */
   readonly path: string;
   /** Path of a database, for messages. */
-  locationOf(name: string): string;
+  describeLocation(name: string): string;
   /**
    * Opens the database, creating it only with `create`. Rejects with a DamageError if it is missing
    * or unreadable.

@@ -28,7 +28,7 @@ export async function removeGarbage(
   }
   if (directory === null) return false;
   try {
-    for (const name of DATABASES) await removeObsoleteFiles(disk.locationOf(name));
+    for (const name of DATABASES) await removeObsoleteFiles(disk.describeLocation(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;
     // Opening the log removes its unused database. The log is also the only record of which key

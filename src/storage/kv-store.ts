@@ -158,7 +158,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     name: string,
     options: { readonly create: boolean },
   ): Promise<KvStoreOnDisk> {
-    return new KvStoreOnDisk(disk.locationOf(name), await disk.open(name, options));
+    return new KvStoreOnDisk(disk.describeLocation(name), await disk.open(name, options));
   }
 
   /**

@@ -129,7 +129,7 @@ export async function assertNoData(disk: Disk): Promise<void> {
     if (!(await disk.exists(name))) continue;
     throw new DamageError(
       `${disk.path}/${MEMBER_FILE}`,
-      `the file is missing or incomplete, but ${disk.locationOf(name)} contains data`,
+      `the file is missing or incomplete, but ${disk.describeLocation(name)} contains data`,
     );
   }
 }

@@ -172,7 +172,7 @@ export class RaftStoreOnDisk implements RaftStore {
   ): Promise<RaftStoreOnDisk> {
     const checkpoint = await readCheckpoint(disk);
     const { database: name } = checkpoint;
-    const path = disk.locationOf(name);
+    const path = disk.describeLocation(name);
     if (!(await disk.exists(name))) {
       throw new LogElsewhereError(disk.path, `${path} does not exist`);
     }
@@ -209,7 +209,7 @@ export class RaftStoreOnDisk implements RaftStore {
 
   /** Reads and verifies the entries. @throws DamageError */
   async load(): Promise<Loaded> {
-    const path = this.disk.locationOf(this.name);
+    const path = this.disk.describeLocation(this.name);
     const { currentTerm, candidateId, snapshotIndex: index, snapshotTerm: term } = this.#state;
     const stored = await this.#chunks.load().catch((thrown: unknown) => {
       throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
@@ -458,7 +458,7 @@ export class RaftStoreOnDisk implements RaftStore {
     if (cause instanceof StorageError) return cause;
     // A write can find a corrupt record, because it reads the entries that it moves or truncates.
     if (cause instanceof CorruptRecordError) {
-      return new DamageError(this.disk.locationOf(this.name), cause.message);
+      return new DamageError(this.disk.describeLocation(this.name), cause.message);
     }
     return new StorageError(`the log cannot be saved: ${cause.message}`, { cause });
   }
@@ -480,7 +480,7 @@ export async function readCheckpoint(disk: Disk): Promise<Checkpoint> {
  * @throws DamageError, LogElsewhereError
  */
 export function readState(disk: Disk, database: Database, checkpoint: Checkpoint): LogState {
-  const path = disk.locationOf(checkpoint.database);
+  const path = disk.describeLocation(checkpoint.database);
   const state = LogState.decode(readRecord(path, database, STATE_KEY, 'term and vote'));
   if (state.serial === checkpoint.serial) return state;
   throw new LogElsewhereError(disk.path, `${path} belongs to another data directory`);

@@ -82,7 +82,7 @@ export interface TimeLimit {
 const badCall = (problem: string) => new TestingError('TESTING_BAD_CALL', problem);
 const checkOptions = optionsCheck(badCall);
 
-function limitOf(options: TimeLimit = {}): number {
+function timeLimitMs(options: TimeLimit = {}): number {
   checkOptions('a wait', options, { limitMs: is.number });
   return options.limitMs ?? LIMIT_MS;
 }
@@ -150,9 +150,9 @@ export class TestCluster implements AsyncDisposable {
       { length: count },
       (_, index) => new Machine(index, `n${index + 1}`),
     );
-    const idOf = ({ index }: Machine): bigint => FIRST_MEMBER_ID + BigInt(index);
+    const memberIdFor = ({ index }: Machine): bigint => FIRST_MEMBER_ID + BigInt(index);
     const initialMembers = machines.map((machine) => ({
-      id: idOf(machine),
+      id: memberIdFor(machine),
       name: '',
       peerURLs: [`http://${machine.name}:2380`],
       clientURLs: [],
@@ -160,7 +160,7 @@ export class TestCluster implements AsyncDisposable {
     }));
     return machines.map((machine) => {
       const { name } = machine;
-      const memberId = idOf(machine);
+      const memberId = memberIdFor(machine);
       const identity = { memberId, clusterId: CLUSTER_ID, name, clientURLs: [], initialMembers };
       return new TestMember({
         machine,
@@ -220,12 +220,12 @@ export class TestCluster implements AsyncDisposable {
 
   /** Disconnects the groups from each other. Members that are in no group form one more group. */
   partition(...groups: readonly (readonly MemberName[])[]): void {
-    const groupOf = this.#members.map(() => groups.length);
+    const groupByMember = this.#members.map(() => groups.length);
     for (const [number, group] of groups.entries()) {
-      for (const name of group) groupOf[this.#position(name)] = number;
+      for (const name of group) groupByMember[this.#position(name)] = number;
     }
-    for (const [from, one] of groupOf.entries()) {
-      for (const [to, other] of groupOf.entries()) {
+    for (const [from, one] of groupByMember.entries()) {
+      for (const [to, other] of groupByMember.entries()) {
         if (one === other) this.#links.repair(from, to);
         else this.#links.cut(from, to);
       }
@@ -267,7 +267,7 @@ export class TestCluster implements AsyncDisposable {
    * that takes more than `limitMs` of simulated time (default 60,000).
    */
   async run<T>(work: Promise<T>, options?: TimeLimit): Promise<T> {
-    const limitMs = limitOf(options);
+    const limitMs = timeLimitMs(options);
     let isSettled = false;
     const note = () => (isSettled = true);
     work.then(note, note);
@@ -283,7 +283,7 @@ export class TestCluster implements AsyncDisposable {
 
   /** Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG. */
   async until(holds: () => boolean, options?: TimeLimit): Promise<void> {
-    const limitMs = limitOf(options);
+    const limitMs = timeLimitMs(options);
     if (!(await this.#drive(limitMs, holds))) {
       throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
     }

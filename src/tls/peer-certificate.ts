@@ -118,7 +118,7 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
   ) {
     return null;
   }
-  if (await isFromOneOf(socket, from, hosts)) return null;
+  if (await comesFromAny(socket, from, hosts)) return null;
   return `its certificate names ${[...addresses, ...hosts].join(', ')}, but it comes from ${from}`;
 }
 
@@ -156,7 +156,7 @@ export function notMemberReason(
  * Does both forward and reverse DNS lookups, as etcd does. The first match cancels the other
  * lookups.
  */
-async function isFromOneOf(
+async function comesFromAny(
   socket: TLSSocket,
   from: string,
   hosts: readonly string[],

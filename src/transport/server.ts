@@ -103,7 +103,7 @@ export async function openPeerPort(
   const streams = new Map([[RaftService.Stream.path, onStream]]);
   const server = new GrpcServer({
     tables: [{ unary, streams }],
-    statusOf: ({ message }) => ({ code: Status.INTERNAL, message }),
+    toStatus: ({ message }) => ({ code: Status.INTERNAL, message }),
     maxRequestBytes: MAX_MESSAGE_BYTES,
     windowBytes: WINDOW_BYTES,
     budget,

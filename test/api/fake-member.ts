@@ -68,7 +68,7 @@ export class FakeMember implements MemberApi {
   readonly auth: AuthApi = {
     view: this.authStore,
     isBehind: false,
-    permissionsOf: (caller) => callerPermissions(this.authStore, caller, { find: () => undefined }),
+    permissionsFor: (caller) => callerPermissions(this.authStore, caller, { find: () => undefined }),
     userOfToken: (digest) => this.tokens.get(digest) ?? null,
     onChanged: (listener) => {
       this.#authListeners.add(listener);
@@ -218,7 +218,7 @@ export class FakeMember implements MemberApi {
     return this.records;
   }
 
-  stagesOf() {
+  measureStages() {
     return {};
   }
 

@@ -134,7 +134,7 @@ export class World {
     };
     return {
       suffix: '',
-      locationOf: (name) => folder + name,
+      describeLocation: (name) => folder + name,
       list: async () => {
         await request();
         return [...this.#files.keys()]

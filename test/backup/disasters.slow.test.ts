@@ -85,7 +85,7 @@ async function start(world: World, directory: string, chosen?: File): Promise<Ou
     const isUnsure = logged.unread.length > 0;
     return { kind: 'restore', file: world.fileAt(logged.backup), passedOver, isUnsure, past };
   }
-  return assert.fail('the members wait, and do not ask for a person');
+  return assert.fail('the members wait, and do not ask for an operator');
 }
 
 /** Whether `file` has all changes that `other` has. */
@@ -111,8 +111,8 @@ async function play(world: World, directory: string, count: (what: string) => vo
     let outcome = await start(world, directory, chosen);
     if (outcome.kind === 'wait') {
       const hasDamage = world.verified.some(({ isDamaged }) => isDamaged);
-      assert.ok(hasRival || hasDamage, `needs a person without a reason: ${outcome.reason}`);
-      count('waited for a person');
+      assert.ok(hasRival || hasDamage, `needs an operator without a reason: ${outcome.reason}`);
+      count('waited for an operator');
       chosen = intact.at(-1);
       if (chosen === undefined) return;
       outcome = await start(world, directory, chosen);

@@ -37,7 +37,7 @@ test('the first backup creates the folder, and only its owner can read it', asyn
     (await folder.list())?.map(({ name }) => name),
     [NAME],
   );
-  assertMode(folder.locationOf(NAME), 0o600);
+  assertMode(folder.describeLocation(NAME), 0o600);
 });
 
 test('a backup that fails, is damaged or has no room leaves no file behind', async (t) => {

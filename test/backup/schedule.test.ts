@@ -72,7 +72,7 @@ class Members {
     const elapsedMs = () => this.clock.now() - this.#startMs;
     const store: BackupStore = {
       suffix,
-      locationOf: (file) => file,
+      describeLocation: (file) => file,
       list: async () => [...files].map((file) => ({ name: file, modifiedTime: 0, sizeBytes: 1 })),
       write: async (file) => {
         if (isBroken) throw new Error('no permission');

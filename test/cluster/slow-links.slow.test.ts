@@ -47,12 +47,12 @@ async function clusterOverLinks(t: TestContext) {
   return { cluster, links };
 }
 
-function statusOf(member: MemberProcess): Promise<Decoded> {
+function toStatus(member: MemberProcess): Promise<Decoded> {
   return callOnce(member.clientPort, methods.status, {});
 }
 
 async function termOf(member: MemberProcess): Promise<bigint> {
-  return (await statusOf(member))['raftTerm'] as bigint;
+  return (await toStatus(member))['raftTerm'] as bigint;
 }
 
 function put(member: MemberProcess, key: string, value = Buffer.from('v')): Promise<Decoded> {
@@ -115,7 +115,7 @@ test(
     const leader = await cluster.leader();
     const [late, other] = (await cluster.followers()) as [MemberProcess, MemberProcess];
     const term = await termOf(leader);
-    const id = ((await statusOf(late))['header'] as Decoded)['member_id'] as bigint;
+    const id = ((await toStatus(late))['header'] as Decoded)['member_id'] as bigint;
     await late.kill();
     const count = 3;
     for (let written = 0; written < count; written++) {

@@ -24,7 +24,7 @@ type EnvironmentVariables = Record<string, string>;
 
 const load = (args: string[], environment: EnvironmentVariables = {}): Promise<LoadedConfig> =>
   loadConfig({ args, environment, stderrIsTerminal: false });
-const urlsOf = (urls: readonly HostPort[]): string[] => urls.map(({ url }) => url);
+const toUrls = (urls: readonly HostPort[]): string[] => urls.map(({ url }) => url);
 
 let files = 0;
 function file(content: string): string {
@@ -50,8 +50,8 @@ async function refusal(args: string[], environment: EnvironmentVariables = {}): 
 test('the default configuration is a single member on the ports of etcd', async () => {
   const { config, warnings } = await load([]);
   assert.deepEqual([config.name, config.dataDir, warnings], ['default', 'default.raftkv', []]);
-  assert.deepEqual(urlsOf(config.listenClientUrls), ['http://localhost:2379']);
-  assert.deepEqual(urlsOf(config.advertiseClientUrls), ['http://localhost:2379']);
+  assert.deepEqual(toUrls(config.listenClientUrls), ['http://localhost:2379']);
+  assert.deepEqual(toUrls(config.advertiseClientUrls), ['http://localhost:2379']);
   const { members, memberId } = requireBootstrap(config);
   assert.deepEqual(members, [
     { name: 'default', peerURLs: ['http://localhost:2380'], id: memberId },
@@ -199,7 +199,7 @@ test('accepts the files of etcd that have obsolete keys, unknown keys and YAML 1
     [config.logLevel, config.peerClientCertAuth, config.hostWhitelist],
     ['warn', true, ['pg1', 'pg2']],
   );
-  assert.deepEqual(urlsOf(config.listenClientUrls), ['http://127.0.0.1:2379']);
+  assert.deepEqual(toUrls(config.listenClientUrls), ['http://127.0.0.1:2379']);
   assert.equal(requireBootstrap(config).members.length, 2);
 });
 
@@ -348,7 +348,7 @@ test('warns about URLs that other machines cannot use, and about TLS options for
     '--initial-advertise-peer-urls=http://h1:2380',
     '--initial-cluster=default=http://h1:2380,b=http://h2:2380',
   ]);
-  assert.deepEqual(urlsOf(config.advertiseClientUrls), ['http://localhost:2379']);
+  assert.deepEqual(toUrls(config.advertiseClientUrls), ['http://localhost:2379']);
   assert.equal(warnings.length, 2);
   assert.match(
     warnings[0] ?? '',
@@ -418,7 +418,7 @@ test('replaces port 0 by a free port, the same for http and https, and advertise
       `http://[::1]:${other.port}`,
     ],
   );
-  assert.deepEqual(urlsOf(advertiseClientUrls), urlsOf(listenClientUrls));
+  assert.deepEqual(toUrls(advertiseClientUrls), toUrls(listenClientUrls));
   const advertised = await load([
     '--listen-client-urls=http://0.0.0.0:0',
     '--advertise-client-urls=http://h:0',

@@ -67,7 +67,7 @@ test(
     const metrics = `http://127.0.0.1:${await freePort()}`;
     const advertised = `--advertise-client-urls=http://db1.example:${lone.client}`;
     const member = await serving(lone, [advertised, `--listen-metrics-urls=${metrics}`]);
-    const statusOf = async (url: string, headers: Record<string, string>) =>
+    const toStatus = async (url: string, headers: Record<string, string>) =>
       (
         await ask(url.slice('http://'.length), 'GET', '/health', {
           'accept-language': 'en',
@@ -75,16 +75,16 @@ test(
         })
       ).status;
     for (const url of [lone.endpoint, metrics]) {
-      assert.equal(await statusOf(url, { origin: 'http://evil.example' }), 403);
-      assert.equal(await statusOf(url, { host: 'evil.example' }), 421);
-      assert.equal(await statusOf(url, { host: 'db1.example' }), 200);
+      assert.equal(await toStatus(url, { origin: 'http://evil.example' }), 403);
+      assert.equal(await toStatus(url, { host: 'evil.example' }), 421);
+      assert.equal(await toStatus(url, { host: 'db1.example' }), 200);
     }
     member.signal('SIGTERM');
     await member.ended;
 
     const open = await serving(lone, ['--cors=http://a.example', '--host-whitelist=*']);
-    assert.equal(await statusOf(lone.endpoint, { origin: 'http://a.example' }), 200);
-    assert.equal(await statusOf(lone.endpoint, { host: 'evil.example' }), 200);
+    assert.equal(await toStatus(lone.endpoint, { origin: 'http://a.example' }), 200);
+    assert.equal(await toStatus(lone.endpoint, { host: 'evil.example' }), 200);
     open.signal('SIGTERM');
     assert.equal(await open.ended, 0);
   },

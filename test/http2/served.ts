@@ -1,4 +1,4 @@
-import { statusOf } from '../../src/api/errors.js';
+import { toStatus } from '../../src/api/errors.js';
 import type { ClientListenerOptions } from '../../src/api/http/listen.js';
 import { GrpcServer } from '../../src/http2/server.js';
 import type { GrpcServerOptions } from '../../src/http2/server-options.js';
@@ -77,7 +77,7 @@ export function grpcServer(options: Partial<GrpcServerOptions>): GrpcServer {
     tables: [],
     maxRequestBytes: MAX_REQUEST_BYTES,
     logger,
-    statusOf: (error) => statusOf(error, logger),
+    toStatus: (error) => toStatus(error, logger),
     ...options,
   });
 }

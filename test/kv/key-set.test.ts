@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import fc from 'fast-check';
-import { endOf, type KeyRange } from '../../src/kv/key.js';
+import { exclusiveEnd, type KeyRange } from '../../src/kv/key.js';
 import { KeySet } from '../../src/kv/key-set.js';
 
 const KEYS = 'abcdefg\xff';
@@ -12,7 +12,7 @@ const anyRange = fc.record({
 
 test('covers a range if and only if it covers each of its keys', () => {
   const holds = ({ key, rangeEnd }: KeyRange, probe: string) => {
-    const end = endOf(key, rangeEnd);
+    const end = exclusiveEnd(key, rangeEnd);
     return probe >= key && (end === null || probe < end);
   };
   // Keys at each letter, between two letters, and after the last one.

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { keyOf } from '../../src/kv/key.js';
+import { toKeyString } from '../../src/kv/key.js';
 import { KeyHistory, KeyIndex } from '../../src/kv/key-index.js';
 import { LeaseTable } from '../../src/kv/lease-table.js';
 import { FIRST_REVISION, Mvcc, NEVER_COMPACTED } from '../../src/kv/mvcc.js';
@@ -120,7 +120,7 @@ test('estimates the memory of the keys', async () => {
   const KEYS = 150_000; // enough keys that garbage from earlier tests does not matter
   const putAll = () => {
     for (let place = 0; place < KEYS; place++) {
-      put(mvcc, keyOf(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));
+      put(mvcc, toKeyString(Buffer.from(`/registry/pods/${(place * 7_919) % KEYS}`)));
     }
   };
   const emptyHeap = heapBytes();

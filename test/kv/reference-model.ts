@@ -1,4 +1,4 @@
-import { endOf } from '../../src/kv/key.js';
+import { exclusiveEnd } from '../../src/kv/key.js';
 import type * as api from '../../src/rpc/generated/etcdserverpb.js';
 
 /*
@@ -148,7 +148,7 @@ export class ReferenceModel {
   }
 
   #select(first: string, rangeEnd = '', revision = Infinity): Kv[] {
-    const end = endOf(first, rangeEnd);
+    const end = exclusiveEnd(first, rangeEnd);
     const latest = new Map<string, Kv>();
     for (const kv of this.#history) {
       const { key, mod } = kv;

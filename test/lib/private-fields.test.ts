@@ -16,7 +16,7 @@ import {
   rootOf,
   setServerContext,
   type TreeNode,
-  wrappedSocketOf,
+  wrappedSocket,
 } from '../../src/lib/private-fields.js';
 import { peek } from '../../src/net/peek.js';
 import { Authority } from '../tls/certificates.js';
@@ -64,8 +64,8 @@ test('a TLS socket knows the socket below it', async (t) => {
   const events = Promise.all([once(server, 'connection'), once(server, 'secureConnection')]);
   await handshake(await connectTo(t, server));
   const [[plain], [secure]] = (await events) as [[net.Socket], [net.Socket]];
-  assert.ok(wrappedSocketOf(secure) === plain);
-  assert.equal(wrappedSocketOf(plain), null);
+  assert.ok(wrappedSocket(secure) === plain);
+  assert.equal(wrappedSocket(plain), null);
 });
 
 test('a TLS server uses the context that was set last', async (t) => {

@@ -135,7 +135,7 @@ const TO_LEADER: Record<string, [Send, RegExp]> = {
   ],
   'the addition of member 0': [
     forwardChange({ change: memberChangeMessage({ ...LEARNER, id: 0n }) }),
-    /id 0/,
+    /must not be 0/,
   ],
   'a request in the name of another member': [
     (peer, term) => peer.ask('readIndex', { term, originId: HONEST }),

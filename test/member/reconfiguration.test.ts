@@ -76,7 +76,7 @@ for (const [what, members, change, refusal, match = 100] of cases) {
         record(BigInt(at + 1), word.includes('?') ? '' : 'name', word.includes('l')),
       ),
       lastIndex: 100,
-      matchIndexOf: () => match,
+      peerMatchIndex: () => match,
       isHealthy: (id: bigint) => !words[Number(id) - 1]?.includes('-'),
     };
     assert.equal(checkReconfiguration(change, view, true), refusal);

@@ -1,6 +1,6 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { stagesOf } from '../../src/member/requests/stages.js';
+import { measureStages } from '../../src/member/requests/stages.js';
 import { EntryTimes } from '../../src/raft/entry-times.js';
 
 /** Entry 7 passes the stages at these times, between batches of other entries. */
@@ -15,25 +15,25 @@ function timesOfEntry7(savingAt: number, savedAt: number, committedAt?: number):
 }
 
 test('divides the time of a write into its stages', () => {
-  const stages = stagesOf({ logIndex: 7 }, timesOfEntry7(101, 103, 107), 100, 115);
+  const stages = measureStages({ logIndex: 7 }, timesOfEntry7(101, 103, 107), 100, 115);
   assert.deepEqual(stages, { queueMs: 1, logWriteMs: 2, peersMs: 4, applyMs: 8 });
 });
 
 test('a write that is committed before it is on this disk has not waited for peers', () => {
-  const stages = stagesOf({ logIndex: 7 }, timesOfEntry7(101, 150, 103), 100, 151);
+  const stages = measureStages({ logIndex: 7 }, timesOfEntry7(101, 150, 103), 100, 151);
   assert.deepEqual(stages, { queueMs: 1, logWriteMs: 49, peersMs: 0, applyMs: 1 });
 });
 
 test('a failed write spent the rest of its time in the stage that it did not complete', () => {
   const times = timesOfEntry7(101, 103);
-  const uncommitted = stagesOf({ logIndex: 7 }, times, 100, 200);
+  const uncommitted = measureStages({ logIndex: 7 }, times, 100, 200);
   assert.deepEqual(uncommitted, { queueMs: 1, logWriteMs: 2, peersMs: 97, applyMs: 0 });
-  const withoutLeader = stagesOf({ logIndex: Infinity }, times, 100, 200);
+  const withoutLeader = measureStages({ logIndex: Infinity }, times, 100, 200);
   assert.deepEqual(withoutLeader, { queueMs: 100, logWriteMs: 0, peersMs: 0, applyMs: 0 });
 });
 
 test('divides the time of a read into its stages', () => {
-  const stages = (progress: object) => stagesOf(progress, new EntryTimes(), 100, 110);
+  const stages = (progress: object) => measureStages(progress, new EntryTimes(), 100, 110);
   assert.deepEqual(stages({ confirmedAt: 102, appliedAt: 105 }), {
     peersMs: 2,
     applyMs: 3,

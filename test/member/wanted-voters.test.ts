@@ -147,7 +147,7 @@ for (const [title, text, expected, voters = 3] of [
   });
 }
 
-const toleranceOf = (voters: readonly ObservedMember[]) =>
+const failureTolerance = (voters: readonly ObservedMember[]) =>
   voters.filter(({ isHealthy }) => isHealthy).length - Math.floor(voters.length / 2) - 1;
 const votersOf = (members: readonly ObservedMember[]) => members.filter((one) => !one.isLearner);
 
@@ -171,7 +171,7 @@ test('a change leads to an odd number of voters, keeps the tolerance, and is the
       if (!isChangeDue(members, wanted)) return;
       assert.equal(wanted.length % 2, 1);
       const before = votersOf(members);
-      if (before.length <= setting) assert.ok(toleranceOf(wanted) >= toleranceOf(before));
+      if (before.length <= setting) assert.ok(failureTolerance(wanted) >= failureTolerance(before));
       const after = members.map((one) => ({ ...one, isLearner: !wanted.includes(one) }));
       assert.equal(namesOf(wantedOf(after, setting)), namesOf(wanted));
     }),

@@ -33,10 +33,10 @@ export interface Recording {
 export type RecordedLife = Awaited<ReturnType<typeof recordLife>>;
 
 /** One member has its log in a separate directory. */
-const directoriesOf = (name: string) => (name === 'm3' ? [name, `${name}-log`] : [name]);
+const listDirectories = (name: string) => (name === 'm3' ? [name, `${name}-log`] : [name]);
 
 export function walArgsOf({ name, dataDir }: MemberProcess): string[] {
-  const [, walDir] = directoriesOf(name);
+  const [, walDir] = listDirectories(name);
   return walDir ? ['--wal-dir', join(dirname(dataDir), walDir)] : [];
 }
 
@@ -88,7 +88,7 @@ export async function recordLife() {
     const own = traces.filter(({ member }) => member === name);
     const output = own.map(({ file }) => readFileSync(file, 'latin1')).join('\n');
     const steps = readTrace(output, root, marks);
-    return { member: name, root, directories: directoriesOf(name), steps };
+    return { member: name, root, directories: listDirectories(name), steps };
   }
 
   try {

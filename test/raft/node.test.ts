@@ -96,7 +96,7 @@ test('a member that stops during the installation of a snapshot does not reply t
   const chunk = cluster.network.messages.find(({ rpc }) => rpc === 'installSnapshot');
   assert.ok(chunk);
   await cluster.deliver(chunk);
-  assert.ok(RaftNode.inspect(lagging.up).pendingInstall, 'the installation is under way');
+  assert.ok(RaftNode.inspect(lagging.up).pendingInstall, 'the installation is in progress');
   assert.ok(cluster.network.calls.has(chunk.call));
   lagging.up.halt();
   await cluster.drain();

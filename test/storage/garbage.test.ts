@@ -18,7 +18,7 @@ import { flipped, marker, MARKER_0, put, readWritten, temporaryDirectory } from 
 /** A key space as a crash leaves it while a reader keeps replaced tables. */
 async function withObsoleteTables(t: TestContext) {
   const disk = new LevelDisk(await temporaryDirectory(t));
-  const location = disk.locationOf('kv-0');
+  const location = disk.describeLocation('kv-0');
   const copy = await temporaryDirectory(t);
   const database = await disk.open('kv-0', { create: true });
   // Long keys give the MANIFEST records that span its blocks.
@@ -100,7 +100,7 @@ test('warns when it discards the unreadable end of the log', async (t) => {
   const disk = new LevelDisk(await temporaryDirectory(t));
   await RaftStoreOnDisk.create(disk, MARKER_0, []);
   for (const name of ['kv-0', 'kv-1']) await (await disk.open(name, { create: true })).close();
-  const location = disk.locationOf('raft');
+  const location = disk.describeLocation('raft');
   const file = join(
     location,
     readdirSync(location).find((name) => name.endsWith('.log'))!,

@@ -14,7 +14,7 @@ import { EMPTY } from '../../rpc/message.js';
 import { ReceiveLimit } from '../../rpc/receive-limit.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
-import { StatusError, statusOf } from '../errors.js';
+import { StatusError, toStatus } from '../errors.js';
 import { GatewayCall, sendFailure } from './call.js';
 import { encodeJson, parseJson, PIECE_BYTES, toJson } from './json.js';
 
@@ -105,7 +105,7 @@ export class Gateway {
       if (stream) await this.#callStream(method, stream, call);
       else if (unary) await this.#callUnary(method, unary, call);
     } catch (thrown) {
-      call.fail(statusOf(thrown, logger));
+      call.fail(toStatus(thrown, logger));
     }
   }
 
@@ -122,7 +122,7 @@ export class Gateway {
         try {
           sendReply(method, call, reply);
         } catch (thrown) {
-          call.fail(statusOf(thrown, this.options.logger));
+          call.fail(toStatus(thrown, this.options.logger));
         }
       });
     });

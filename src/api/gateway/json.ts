@@ -3,11 +3,11 @@
  * by name, no zero values.
  */
 
-import { bytesOf } from '../../kv/key.js';
+import { keyToBytes } from '../../kv/key.js';
 import { MAX_HASHED_LENGTH } from '../../lib/seeded-map.js';
 import type { Field, MessageType } from '../../rpc/message.js';
 import { Status } from '../../rpc/status.js';
-import { DELIMITED, tagOf, WireReader, WireWriter } from '../../rpc/wire.js';
+import { DELIMITED, fieldTag, WireReader, WireWriter } from '../../rpc/wire.js';
 import { StatusError } from '../errors.js';
 import { findEnumName, readField } from '../fields.js';
 
@@ -201,7 +201,7 @@ export function* toJson(type: MessageType<unknown>, bytes: Uint8Array): Generato
     const tag = reader.tag(type.name);
     const field = type
       .fields()
-      .find(({ number, message }) => message && tag === tagOf(number, DELIMITED));
+      .find(({ number, message }) => message && tag === fieldTag(number, DELIMITED));
     if (!field?.message) {
       reader.skip(tag);
       others.push(bytes.subarray(start, reader.position));
@@ -239,7 +239,7 @@ function convertValue({ kind, isKey, message, enumType }: Field, value: unknown)
   if (message) return convertMessage(message, value);
   if (enumType) return findEnumName(enumType, value) ?? value;
   if (kind === 'bytes') {
-    return (isKey ? bytesOf(value as string) : (value as Buffer)).toString('base64');
+    return (isKey ? keyToBytes(value as string) : (value as Buffer)).toString('base64');
   }
   return kind.endsWith('64') ? String(value) : value;
 }

@@ -12,7 +12,7 @@ import { remoteIp } from '../../net/peer-address.js';
 import { type OpenListeners, openListeners, TlsAcceptor } from '../../tls/listeners.js';
 import { verifiedCommonName } from '../../tls/peer-certificate.js';
 import type { ServerTls } from '../../tls/port-tls.js';
-import { SERVER_STOPPED, statusOf } from '../errors.js';
+import { SERVER_STOPPED, toStatus } from '../errors.js';
 import { HttpServer } from './http-server.js';
 
 export interface HttpListenerOptions {
@@ -30,7 +30,7 @@ export interface HttpListenerOptions {
 }
 
 export interface ClientListenerOptions
-  extends HttpListenerOptions, Omit<GrpcServerOptions, 'statusOf' | 'logger'> {
+  extends HttpListenerOptions, Omit<GrpcServerOptions, 'toStatus' | 'logger'> {
   /** gRPC connections wait until it resolves. */
   readonly serving?: Promise<void>;
   /** Called when the listener closes. Has to end HTTP requests that wait for an event. */
@@ -89,7 +89,7 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
   const server = new GrpcServer({
     ...options,
     budget,
-    statusOf: (error) => statusOf(error, logger),
+    toStatus: (error) => toStatus(error, logger),
   });
   const http = new HttpServer(options.http, budget);
   /** Thousands of clients can send their first bytes at once, so each waits for its turn. */

@@ -8,7 +8,7 @@ import { findingText, withCode } from '../../member/status/findings.js';
 import { ALARM_NAMES } from '../../member/status/own-findings.js';
 import { judge } from '../../member/status/verdict.js';
 import { RangeRequest } from '../../rpc/generated/etcdserverpb.js';
-import { statusOf } from '../errors.js';
+import { toStatus } from '../errors.js';
 
 interface PageContent {
   readonly status: number;
@@ -42,7 +42,7 @@ export function probes(
   counts: HealthCounts,
 ): ReadonlyMap<string, Page> {
   const throwStatus = (thrown: unknown): never => {
-    throw new Error(statusOf(thrown, logger).message);
+    throw new Error(toStatus(thrown, logger).message);
   };
   const linearizableRead: Check = () => member.linearizableRead().catch(throwStatus);
   const localRead = async (isExpected: (thrown: unknown) => boolean): Promise<void> => {

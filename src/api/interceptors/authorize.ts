@@ -6,7 +6,7 @@ import type { Method } from '../../rpc/service.js';
 import { LoginQueue, type WaitingCall } from '../auth/login-queue.js';
 import { SharedReads } from '../auth/shared-reads.js';
 import type { TokenScheme } from '../auth/simple-tokens.js';
-import { INVALID_AUTH_TOKEN, statusOf } from '../errors.js';
+import { INVALID_AUTH_TOKEN, toStatus } from '../errors.js';
 
 /**
  * Metadata keys in which etcd's clients send their token. The first one that is present is used.
@@ -93,7 +93,7 @@ export class Authorizer {
     return this.#waiting
       .run(waiting, this.#reads.fromNow())
       .then(() => this.#decide(access, call, known, waiting))
-      .catch((thrown: unknown) => statusOf(thrown, this.logger));
+      .catch((thrown: unknown) => toStatus(thrown, this.logger));
   }
 
   #decide(
@@ -121,11 +121,11 @@ export class Authorizer {
     };
     const found = this.tokens.verify(token, waiting);
     if (!(found instanceof Promise)) return decide(found);
-    return found.then(decide).catch((thrown: unknown) => statusOf(thrown, this.logger));
+    return found.then(decide).catch((thrown: unknown) => toStatus(thrown, this.logger));
   }
 
   #checkAccess(access: Access, caller: Credentials | null): CallStatus | null {
-    const permissions = this.member.auth.permissionsOf(caller);
+    const permissions = this.member.auth.permissionsFor(caller);
     if (permissions === null || access === 'ANYBODY') return null;
     try {
       if (access === 'ROOT') permissions.checkRoot();
@@ -133,7 +133,7 @@ export class Authorizer {
       else if (caller === null) throw userEmpty();
       return null;
     } catch (error) {
-      if (error instanceof KvError) return statusOf(error, this.logger);
+      if (error instanceof KvError) return toStatus(error, this.logger);
       throw error;
     }
   }
@@ -178,7 +178,7 @@ export class AuthorizedMessages implements WaitingCall {
     this.call.budget.charge(bytes + OVERHEAD_BYTES);
     const last = decision
       .then(act)
-      .catch((thrown: unknown) => this.#refuse(statusOf(thrown, this.logger)))
+      .catch((thrown: unknown) => this.#refuse(toStatus(thrown, this.logger)))
       .then(() => {
         this.call.budget.charge(-bytes - OVERHEAD_BYTES);
         if (this.#last === last) this.#last = null;

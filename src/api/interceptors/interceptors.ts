@@ -19,7 +19,7 @@ import {
   NO_LEADER,
   NOT_FOR_LEARNERS,
   SERVER_STOPPED,
-  statusOf,
+  toStatus,
 } from '../errors.js';
 import type { Audit } from './audit.js';
 import { AuthorizedMessages, type Authorizer } from './authorize.js';
@@ -133,7 +133,7 @@ export class Interceptors {
               if (refusal) end(refusal);
               else handle(request, call, end);
             })
-            .catch((thrown: unknown) => end(statusOf(asError(thrown), logger)));
+            .catch((thrown: unknown) => end(toStatus(asError(thrown), logger)));
         }
       }
     };

@@ -1,4 +1,4 @@
-import { bytesOf, type KeyRange, type KeyString } from '../../kv/key.js';
+import { keyToBytes, type KeyRange, type KeyString } from '../../kv/key.js';
 import { formatId } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
 import type { MessageType } from '../../rpc/message.js';
@@ -52,7 +52,7 @@ export function summarizeKey(key: KeyString, rangeEnd: KeyString): KeySummary {
 }
 
 function keyText(name: string, key: KeyString): KeySummary {
-  const bytes = bytesOf(key);
+  const bytes = keyToBytes(key);
   const text = bytes.toString();
   return UNREADABLE.test(text)
     ? { [`${name}Base64`]: shortText(bytes.toString('base64')) }

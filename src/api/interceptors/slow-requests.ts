@@ -11,7 +11,7 @@ import { summarizeRequest } from './request-summary.js';
 const IDLE_READING_MS = 0.5;
 
 export interface SlowRequestsParts {
-  readonly member: Pick<MemberApi, 'stagesOf'>;
+  readonly member: Pick<MemberApi, 'measureStages'>;
   /** Unary calls that take longer are logged, except for methods with the option `blocking`. */
   readonly slowRequestMs: number;
   readonly clock: Clock;
@@ -62,7 +62,7 @@ export class SlowRequests {
       ...rounded({
         durationMs,
         expectedMs: this.parts.slowRequestMs,
-        ...this.parts.member.stagesOf(call, begunAt, endedAt),
+        ...this.parts.member.measureStages(call, begunAt, endedAt),
         eventLoopMs: Math.max(0, durationMs - idleMs),
         gcMs: collectingMs(end - durationMs, end),
       }),

@@ -68,7 +68,7 @@ export function authService(
 
   /** Users may read only what concerns themselves; root may read everything. */
   const requireOwn = (call: CallContext, isOwn: boolean): void => {
-    if (!isOwn) member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
+    if (!isOwn) member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
   };
 
   /** Verifies the password and issues a token. */

@@ -13,7 +13,7 @@ import {
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
 import { bigVarintSize, varintSize, writeBigVarint, writeVarint } from '../../rpc/wire.js';
-import { StatusError, statusOf } from '../errors.js';
+import { StatusError, toStatus } from '../errors.js';
 
 /**
  * An entry for a table of handlers: `handle` gets the decoded request and returns the encoded
@@ -34,7 +34,7 @@ export function unary<Request>(
   const handler: UnaryHandler = (bytes, context, reply) => {
     respond(bytes, context).then(
       (response) => reply(null, response),
-      (thrown: unknown) => reply(statusOf(asError(thrown), logger)),
+      (thrown: unknown) => reply(toStatus(asError(thrown), logger)),
     );
   };
   return [method.path, handler];
@@ -107,7 +107,7 @@ export function responseStream<Request>(
         hasBegun = true;
         run(message).then(
           () => end(null),
-          (thrown: unknown) => end(statusOf(asError(thrown), logger)),
+          (thrown: unknown) => end(toStatus(asError(thrown), logger)),
         );
       },
       onEnd() {

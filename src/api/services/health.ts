@@ -7,7 +7,7 @@ import {
 } from '../../rpc/generated/grpc.health.v1.js';
 import type { CallStatus, ServerStream, ServiceTable, StreamHandler } from '../../rpc/handlers.js';
 import { Status } from '../../rpc/status.js';
-import { StatusError, statusOf } from '../errors.js';
+import { StatusError, toStatus } from '../errors.js';
 import { unary } from './handler.js';
 
 const { SERVING, NOT_SERVING, SERVICE_UNKNOWN } = HealthCheckResponse_ServingStatus;
@@ -40,7 +40,7 @@ export function healthService(logger: Logger): ServingState {
         if (isKnown) watchers.add(stream);
       } catch (thrown) {
         watchers.delete(stream);
-        stream.end(statusOf(thrown, logger));
+        stream.end(toStatus(thrown, logger));
       }
     },
     // The watch continues after the client has half-closed.

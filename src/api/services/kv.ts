@@ -17,7 +17,7 @@ import {
   type UnaryReply,
 } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
-import { statusOf } from '../errors.js';
+import { toStatus } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { rangeStreamHandler } from './range-stream.js';
 
@@ -63,7 +63,7 @@ export function kvService(
         request = type.decode(encoded);
         check(request);
       } catch (thrown) {
-        reply(statusOf(thrown, logger));
+        reply(toStatus(thrown, logger));
         return;
       }
       // If the deadline passed while the request was queued, the request must not be executed.
@@ -87,7 +87,7 @@ export function kvService(
         reply(null, encoder.encode(result.revision, result.body));
       } else {
         reply(
-          statusOf(error ?? new Error('the member gave neither a result nor an error'), logger),
+          toStatus(error ?? new Error('the member gave neither a result nor an error'), logger),
         );
       }
     };

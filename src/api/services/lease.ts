@@ -15,7 +15,7 @@ import {
   type StreamListener,
   TOO_MANY_REQUESTS,
 } from '../../rpc/handlers.js';
-import { statusOf } from '../errors.js';
+import { toStatus } from '../errors.js';
 import { type ResponseEncoder, unary } from './handler.js';
 
 /** etcdserverpb.Lease. */
@@ -122,7 +122,7 @@ export function keepAliveStream(
         sendReady();
       },
       (thrown: unknown) => {
-        if (!isOver) end(statusOf(thrown, logger));
+        if (!isOver) end(toStatus(thrown, logger));
       },
     );
   };
@@ -142,7 +142,7 @@ export function keepAliveStream(
       try {
         id = LeaseKeepAliveRequest.decode(message).ID;
       } catch (thrown) {
-        end(statusOf(thrown, logger));
+        end(toStatus(thrown, logger));
         return;
       }
       renew(id);

@@ -1,7 +1,7 @@
 import { opDelete, opPut } from '../../client/messages.js';
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
 import { prefixRange } from '../../coordination/values.js';
-import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
+import { keyToBytes, toKeyString, type KeyString } from '../../kv/key.js';
 import {
   KVService,
   RangeRequest_SortOrder as SortOrder,
@@ -39,7 +39,7 @@ function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
         );
         return encoder.encode(
           owned.ownerRevision,
-          LockResponse.encode({ key: bytesOf(owned.key) }),
+          LockResponse.encode({ key: keyToBytes(owned.key) }),
         );
       }),
       recipes.unary(LockService.Unlock, async ({ key }, store) => {
@@ -66,12 +66,12 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
         return encoder.encode(entryRevision, CampaignResponse.encode({ leader }));
       }),
       recipes.unary(ElectionService.Proclaim, async (request, store) => {
-        const { key, rev, lease: given } = leaderOf(request);
+        const { key, rev, lease: given } = requireLeaderKey(request);
         const lease = await recipes.leaseFor(given, store);
         const { succeeded, header } = await store.changeIfCreatedAt(
-          bytesOf(key),
+          keyToBytes(key),
           rev,
-          opPut(bytesOf(key), request.value, { lease }),
+          opPut(keyToBytes(key), request.value, { lease }),
         );
         if (!succeeded) throw new RecipeError(NOT_LEADER);
         return ProclaimResponse.encode({ header });
@@ -82,8 +82,8 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
         return LeaderResponse.encode({ header, kv: kvs[0] });
       }),
       recipes.unary(ElectionService.Resign, async (request, store) => {
-        const { key, rev } = leaderOf(request);
-        const { header } = await store.changeIfCreatedAt(bytesOf(key), rev, opDelete(bytesOf(key)));
+        const { key, rev } = requireLeaderKey(request);
+        const { header } = await store.changeIfCreatedAt(keyToBytes(key), rev, opDelete(keyToBytes(key)));
         return ResignResponse.encode({ header });
       }),
     ]),
@@ -93,18 +93,18 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
 
 const NOT_LEADER = 'election: not leader';
 
-function leaderOf({ leader }: { readonly leader: LeaderKey | undefined }): LeaderKey {
+function requireLeaderKey({ leader }: { readonly leader: LeaderKey | undefined }): LeaderKey {
   if (leader === undefined) throw new RecipeError('"leader" field must be provided');
   return leader;
 }
 
-function candidatesOf(name: KeyString) {
-  return prefixRange(exclusive(bytesOf(name)).prefix);
+function candidateRange(name: KeyString) {
+  return prefixRange(exclusive(keyToBytes(name)).prefix);
 }
 
 function readLeader(store: RecipeStore, name: KeyString): Promise<RangeResponse> {
-  const { key, rangeEnd } = candidatesOf(name);
-  const range = { key: keyOf(key), rangeEnd: keyOf(rangeEnd), limit: 1 };
+  const { key, rangeEnd } = candidateRange(name);
+  const range = { key: toKeyString(key), rangeEnd: toKeyString(rangeEnd), limit: 1 };
   return store.call(KVService.Range, {
     ...range,
     sortOrder: SortOrder.ASCEND,
@@ -136,7 +136,7 @@ function observe(recipes: Recipes) {
       const header = leader?.header;
       if (kv && kv.modRevision !== sent) await send(LeaderResponse.encode({ header, kv }));
       sent = kv?.modRevision ?? 0;
-      return { range: kv ? { key: kv.key } : candidatesOf(name), revision: header?.revision ?? 0 };
+      return { range: kv ? { key: kv.key } : candidateRange(name), revision: header?.revision ?? 0 };
     };
     while (!signal.aborted) {
       const { range, revision } = await sendLeader();

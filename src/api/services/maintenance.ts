@@ -129,7 +129,7 @@ async function alarm(
   const { action, memberID: memberId, alarm: type } = request;
   const { maintenance } = member;
   if (action === AlarmAction.get) return encodeAlarms(maintenance.alarms(type));
-  member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
+  member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
   if (action === AlarmAction.activate && maintenance.alarms().length >= MAX_ALARMS) {
     throw new StatusError(TOO_MANY_REQUESTS);
   }

@@ -13,7 +13,7 @@ import {
 } from '../../coordination/recipes/lock-queue.js';
 import { isCreatedAt, type KeySelector, prefixRange } from '../../coordination/values.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
-import { bytesOf, keyOf, type KeyString } from '../../kv/key.js';
+import { keyToBytes, toKeyString, type KeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';
@@ -31,7 +31,7 @@ import {
 import type { Input } from '../../rpc/message.js';
 import type { Method } from '../../rpc/service.js';
 import { Status } from '../../rpc/status.js';
-import { SERVER_STOPPED, StatusError, statusOf } from '../errors.js';
+import { SERVER_STOPPED, StatusError, toStatus } from '../errors.js';
 import { LocalCall, type LocalServices } from '../local-services.js';
 import { unary } from './handler.js';
 
@@ -117,7 +117,7 @@ export class RecipeStore implements QueueStore {
     return this.untilEvent(
       range,
       startRevision,
-      ({ isDelete, key }) => isDelete && isLast(bytesOf(key)),
+      ({ isDelete, key }) => isDelete && isLast(keyToBytes(key)),
     );
   }
 
@@ -135,9 +135,9 @@ export class RecipeStore implements QueueStore {
     const { signal } = this;
     const { caller = null } = this.context;
     const { member } = this.parts;
-    const range = { key: keyOf(toBuffer(key)), rangeEnd: keyOf(toBuffer(rangeEnd)) };
+    const range = { key: toKeyString(toBuffer(key)), rangeEnd: toKeyString(toBuffer(rangeEnd)) };
     const checkPermission = () =>
-      member.auth.permissionsOf(caller && asOfNow(caller))?.checkRead(range);
+      member.auth.permissionsFor(caller && asOfNow(caller))?.checkRead(range);
     let stop = (): void => undefined;
     return new Promise<void>((resolve, reject) => {
       const onAbort = () => reject(new StatusError(CANCELLED));
@@ -225,14 +225,14 @@ export class Recipes {
     try {
       return await work;
     } catch (thrown) {
-      throw new StatusError(this.#statusOf(asError(thrown)));
+      throw new StatusError(this.#toStatus(asError(thrown)));
     }
   }
 
-  #statusOf(error: Error): CallStatus {
+  #toStatus(error: Error): CallStatus {
     if (error instanceof StatusError) return error.status;
     if (error instanceof RecipeError) return { code: Status.UNKNOWN, message: error.message };
-    const { message } = error instanceof ChannelError ? error : statusOf(error, this.parts.logger);
+    const { message } = error instanceof ChannelError ? error : toStatus(error, this.parts.logger);
     return message === SERVER_STOPPED.message ? SERVER_STOPPED : { code: Status.UNKNOWN, message };
   }
 
@@ -259,8 +259,8 @@ export class Recipes {
     lost: string,
   ): Promise<OwnedKey> {
     const lease = await this.leaseFor(given, store);
-    const rule = exclusive(bytesOf(name));
-    const key = keyOf(keyIn(rule, lease));
+    const rule = exclusive(keyToBytes(name));
+    const key = toKeyString(keyIn(rule, lease));
     const { entry, modRevision } = await this.#write(store, rule, lease, value);
     const { createRevision, revision } = entry;
     try {
@@ -307,7 +307,7 @@ export class Recipes {
     const { key: first, rangeEnd } = prefixRange(rule.blockedBy);
     const isOldest = {
       ...compare(first, 'createRevision', '>', createRevision - 1),
-      rangeEnd: keyOf(rangeEnd),
+      rangeEnd: toKeyString(rangeEnd),
     };
     const remove = found ? opTxn({ compare: [isOldest], failure: [opDelete(key)] }) : opDelete(key);
     try {

@@ -18,7 +18,7 @@ export function repairService(
     if (user !== '' && member.auth.view.isEnabled) {
       call.caller = await passwords.verifyLocally(user, password, call);
     }
-    member.auth.permissionsOf(call.caller ?? null)?.checkRoot();
+    member.auth.permissionsFor(call.caller ?? null)?.checkRoot();
     const isMeant = memberId === member.memberId;
     const plan = await (isMeant ? member.repair.announce() : member.repair.plan());
     if (memberId === 0n) return RepairResponse.encode(plan);

@@ -23,7 +23,7 @@ import type {
   StreamListener,
 } from '../../rpc/handlers.js';
 import { EtcdError } from '../../rpc/status.js';
-import { CODE_NAMES, statusOf } from '../errors.js';
+import { CODE_NAMES, toStatus } from '../errors.js';
 import type { ResponseEncoder } from './handler.js';
 import { EventResponses } from './watch-responses.js';
 import { type SenderContext, type SentWatch, WatchSender } from './watch-sender.js';
@@ -131,7 +131,7 @@ export class WatchStream implements StreamListener {
   }
 
   fail(error: unknown): void {
-    this.#end(statusOf(error, this.context.logger));
+    this.#end(toStatus(error, this.context.logger));
   }
 
   sendCompacted(watch: Subscription, compactRevision: number): void {
@@ -193,10 +193,10 @@ export class WatchStream implements StreamListener {
   #checkPermission(range: KeyRange, by: Credentials | null): CallStatus | null {
     const { member, logger } = this.context;
     try {
-      member.auth.permissionsOf(by)?.checkRead(range);
+      member.auth.permissionsFor(by)?.checkRead(range);
       return null;
     } catch (thrown) {
-      if (thrown instanceof KvError) return statusOf(thrown, logger);
+      if (thrown instanceof KvError) return toStatus(thrown, logger);
       throw thrown;
     }
   }

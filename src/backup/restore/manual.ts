@@ -1,6 +1,6 @@
 import { readdir, rmdir } from 'node:fs/promises';
 import { join, relative, resolve, sep } from 'node:path';
-import { directoriesOf, prepareDataDir, restrictToOwner } from '../../config/directories.js';
+import { listDirectories, prepareDataDir, restrictToOwner } from '../../config/directories.js';
 import { ConfigError } from '../../config/errors.js';
 import {
   identifyCluster,
@@ -66,7 +66,7 @@ export async function restoreBackup(restore: Restore): Promise<number> {
     isManual: true,
     onProgress,
   };
-  const paths = directoriesOf({ dataDir, walDir }).map((path) => resolve(path));
+  const paths = listDirectories({ dataDir, walDir }).map((path) => resolve(path));
   const missing = new Set(paths.flatMap(missingDirectories));
   try {
     prepareDataDir(dataDir);
@@ -122,7 +122,7 @@ async function fillOrEmpty(
       // The marker is removed after the member's other files, so that the member cannot start after
       // a crash during the cleanup.
       for (const name of [kvDatabase(0), ...RAFT_DATABASES, CHECKPOINT_FILE, MEMBER_FILE]) {
-        await removeDurably(disk.locationOf(name));
+        await removeDurably(disk.describeLocation(name));
       }
       for (const path of [dataDir, walDir ?? dataDir]) await removeDurably(join(path, LOCK_NAME));
       throw thrown;

@@ -1,6 +1,6 @@
 import { access, constants, rm } from 'node:fs/promises';
 import { join } from 'node:path';
-import { directoriesOf, restrictToOwner } from '../../config/directories.js';
+import { listDirectories, restrictToOwner } from '../../config/directories.js';
 import { ConfigError } from '../../config/errors.js';
 import { heapLimits, MEMORY_TOLERANCE } from '../../config/heap.js';
 import type { ServerConfig } from '../../config/server-config.js';
@@ -116,7 +116,7 @@ export class RestoreSource implements Restorer {
   async #restoreFile(path: string, choice: Choice, cluster: ClusterMember): Promise<void> {
     const { config, disk, logger, signal } = this.parts;
     const { location, passedOver, unread } = choice;
-    for (const directory of directoriesOf(config)) restrictToOwner(directory);
+    for (const directory of listDirectories(config)) restrictToOwner(directory);
     await withBackup(path, {}, async (backup) => {
       const content = requireFit(backup, location);
       const revision = raisedRevision(backup.revision, Date.now(), logger);
@@ -153,7 +153,7 @@ export class RestoreSource implements Restorer {
       const isNamed = name !== null;
       const found = (files ?? [])
         .filter((file) => (name === null ? isBackupName(file.name) : file.name === name))
-        .map((file) => ({ ...file, store, isNamed, location: store.locationOf(file.name) }));
+        .map((file) => ({ ...file, store, isNamed, location: store.describeLocation(file.name) }));
       if (files === null || (isNamed && found.length === 0)) return missing(location);
       this.#found = this.#found.concat(found);
       const damaged = found.filter((file) => this.#damaged.has(fileVersion(file)));

@@ -79,13 +79,13 @@ export class BackupBucket implements FileStore {
     clients.set(process.env, this.#s3);
   }
 
-  locationOf(name: string): string {
+  describeLocation(name: string): string {
     return `s3://${this.bucket}/${this.prefix}${name}`;
   }
 
   async list(): Promise<StoredFile[]> {
     const { bucket: Bucket, prefix: Prefix } = this;
-    const invalid = (problem: string) => new BucketError(this.locationOf(''), problem);
+    const invalid = (problem: string) => new BucketError(this.describeLocation(''), problem);
     const files: StoredFile[] = [];
     const tokens = new Set<string>();
     let token: string | undefined;
@@ -127,7 +127,7 @@ export class BackupBucket implements FileStore {
         await this.#discard((options) => this.#s3.deleteObject(this.#object(name), options));
       }
       const { message } = asError(cause);
-      throw new UnverifiedBackupError(`${this.locationOf(name)} cannot be read back: ${message}`);
+      throw new UnverifiedBackupError(`${this.describeLocation(name)} cannot be read back: ${message}`);
     }
   }
 
@@ -239,7 +239,7 @@ export class BackupBucket implements FileStore {
       // An error that names a system call comes from the local disk.
       if (error instanceof RaftkvError || 'syscall' in error) throw error;
       const status = error instanceof RequestError ? error.status : undefined;
-      throw new BucketError(this.locationOf(name), error.message, status);
+      throw new BucketError(this.describeLocation(name), error.message, status);
     } finally {
       forget();
     }

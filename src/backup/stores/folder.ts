@@ -23,7 +23,7 @@ export class BackupFolder implements FileStore {
 
   constructor(private readonly path: string) {}
 
-  locationOf(name: string): string {
+  describeLocation(name: string): string {
     return join(this.path, name);
   }
 
@@ -33,7 +33,7 @@ export class BackupFolder implements FileStore {
     const files: StoredFile[] = [];
     for (const name of names) {
       // Another member may just have removed it.
-      const found = await stat(this.locationOf(name)).catch(nullIfMissing);
+      const found = await stat(this.describeLocation(name)).catch(nullIfMissing);
       if (found?.isFile()) files.push({ name, modifiedTime: found.mtimeMs, sizeBytes: found.size });
     }
     return files;
@@ -60,7 +60,7 @@ export class BackupFolder implements FileStore {
       );
     }
     let sizeBytes = 0;
-    await replaceFile(this.locationOf(name), async (file, partialPath) => {
+    await replaceFile(this.describeLocation(name), async (file, partialPath) => {
       for await (const chunk of chunks) {
         await file.writeFile(chunk);
         sizeBytes += chunk.length;
@@ -71,11 +71,11 @@ export class BackupFolder implements FileStore {
   }
 
   remove(name: string): Promise<void> {
-    return removeDurably(this.locationOf(name));
+    return removeDurably(this.describeLocation(name));
   }
 
   read({ name }: ListedFile, reader: FileReader): Promise<void> {
-    return readFile(this.locationOf(name), reader);
+    return readFile(this.describeLocation(name), reader);
   }
 
   /** Removes partial files left by members that were killed during a backup. */

@@ -39,13 +39,13 @@ export async function openBackupStore(
   const open = async (name: string, chunks: AsyncIterable<Buffer>) => {
     const { start, all } = await peek(chunks, AGE_MAGIC.length);
     if (!start.equals(AGE_MAGIC)) return { content: all, isEncrypted: false };
-    const location = files.locationOf(name);
+    const location = files.describeLocation(name);
     if (keys) return { content: keys.decrypt(all, location), isEncrypted: true };
     throw new ConfigError(`${location} is encrypted; give its key with --backup-key-file`);
   };
   return {
     suffix: keys ? '.age' : '',
-    locationOf: (name) => files.locationOf(name),
+    describeLocation: (name) => files.describeLocation(name),
     list: () => files.list(),
     remove: (name) => files.remove(name),
     write: (name, chunks, expectedBytes) =>
@@ -53,7 +53,7 @@ export async function openBackupStore(
         checkHash((await open(name, stored)).content),
       ),
     async fetch(file, copyPath) {
-      const location = files.locationOf(file.name);
+      const location = files.describeLocation(file.name);
       let path = copyPath;
       await files.read(file, async (stored) => {
         const { content, isEncrypted } = await open(file.name, stored);
@@ -95,7 +95,7 @@ export async function splitLocation(location: string, missing: 'file' | 'folder'
  * must not be mistaken for a newer one.
  */
 async function requireTrueName(path: string, file: ListedFile, files: FileStore): Promise<void> {
-  const location = files.locationOf(file.name);
+  const location = files.describeLocation(file.name);
   const claimed = parseBackupName(location);
   if (claimed === null) return;
   // The hash is not checked here, because the code that reads the backup verifies it later.

@@ -12,7 +12,7 @@ interface Files {
   /**
    * The path or URL of a file, or of the store itself if `name` is empty. It contains no secret.
    */
-  locationOf(name: string): string;
+  describeLocation(name: string): string;
   /**
    * Lists the files, without subfolders. Returns null if the folder does not exist. Rejects if the
    * list would be incomplete.
@@ -27,7 +27,7 @@ export type FileReader = (chunks: AsyncIterable<Buffer>) => Promise<void>;
 
 /** A folder, or a prefix in a bucket. It knows nothing about the content of its files. */
 export interface FileStore extends Files {
-  /** Whether `locationOf` returns paths. */
+  /** Whether `describeLocation` returns paths. */
   readonly isLocal: boolean;
   /**
    * Like `BackupStore.write`.

@@ -5,7 +5,7 @@ import type { Answer } from '../../client/types.js';
 import { formatGoDuration } from '../../config/go-flags.js';
 import { initialClusterText } from '../../config/initial-cluster.js';
 import { urls, voterCount } from '../../config/option.js';
-import { urlsOf } from '../../config/urls.js';
+import { toUrls } from '../../config/urls.js';
 import { asError } from '../../lib/errors.js';
 import { formatId } from '../../lib/ids.js';
 import { counted } from '../../member/status/checks.js';
@@ -62,7 +62,7 @@ function changeLine({ ID }: { ID: bigint }, change: string, { clusterId }: Respo
 
 /** The flag --peer-urls. */
 export const peerUrls = parsed(
-  (text, name) => urlsOf(parseArgument(urls, text, name)),
+  (text, name) => toUrls(parseArgument(urls, text, name)),
   'comma-separated peer URLs of the member',
 );
 

@@ -49,7 +49,7 @@ type Backup = Awaited<ReturnType<typeof inspect>>;
 export async function restoreRunning(location: string, options: RunningRestore): Promise<void> {
   const { store, name } = await openLocation(location, options.keyPath);
   const file = await findBackup(store, name);
-  const saveTo = options.saveTo || store.locationOf('');
+  const saveTo = options.saveTo || store.describeLocation('');
   await withClient(options.globals, async (client) => {
     const { members } = await client.call(ClusterStatusService.Members, {});
     const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
@@ -62,7 +62,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
     const hasBackups = members.some(({ status }) => status?.backups);
     let hasBegun = false;
     const restore = async (path: string): Promise<void> => {
-      const backup = await inspect(path, store.locationOf(file.name), options);
+      const backup = await inspect(path, store.describeLocation(file.name), options);
       const diskBytes = COPIES * backup.sizeBytes + MIN_FREE_BYTES;
       const shortage = describeShortage(members, { ...backup, diskBytes }, humanBytes);
       if (shortage) throw commandError(`nothing was restored: ${shortage}`);

@@ -107,7 +107,7 @@ export async function saveAt(
       [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
     };
     await store.write(stored, chunks, statSync(file).size);
-    return store.locationOf(stored);
+    return store.describeLocation(stored);
   });
 }
 

@@ -1,6 +1,6 @@
 import { stat } from 'node:fs/promises';
 import { parseInitialCluster } from '../../config/initial-cluster.js';
-import { hasSameUrls, parseUrls, urlsOf } from '../../config/urls.js';
+import { hasSameUrls, parseUrls, toUrls } from '../../config/urls.js';
 import { formatId } from '../../lib/ids.js';
 import {
   findBackup,
@@ -70,7 +70,7 @@ const status = defineCommand({
     const { inspectBackup } = await backups();
     const { store, name } = await openLocation(location, flags['backup-key-file']);
     const file = await findBackup(store, name);
-    if (name === null) note(`verifying ${store.locationOf(file.name)}`);
+    if (name === null) note(`verifying ${store.describeLocation(file.name)}`);
     const { hash, revision, totalKey, size } = await withLocalFile(store, file, async (path) => ({
       ...(await inspectBackup(path, { skipHashCheck: flags['skip-hash-check'] })),
       size: (await stat(path)).size,
@@ -142,7 +142,7 @@ const restore = defineCommand({
       throw badArguments('--bump-revision needs a positive number and --mark-compacted');
     }
     const members = parseInitialCluster(flags['initial-cluster']);
-    const urls = urlsOf(
+    const urls = toUrls(
       parseUrls('--initial-advertise-peer-urls', flags['initial-advertise-peer-urls']),
     );
     const own = members.find((member) => member.name === name);

@@ -3,7 +3,7 @@ import { opPut } from '../../client/messages.js';
 import type { KeyValue } from '../../client/types.js';
 import { RaftkvError } from '../../lib/errors.js';
 import { formatPaddedId } from '../../lib/ids.js';
-import { dateOf } from '../../lib/this-process.js';
+import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, run, type Task } from '../context.js';
 import { CoordinationError, hasCode } from '../errors.js';
 import type { Holder } from '../types.js';
@@ -22,7 +22,7 @@ const LOOKUP_TIMEOUT_MS = 1_000;
 /** The value of a label. */
 export function createLabel({ process }: Context): string {
   const { host, pid } = process;
-  return JSON.stringify({ host, pid, since: dateOf(process.unixMs()) });
+  return JSON.stringify({ host, pid, since: toDate(process.unixMs()) });
 }
 
 function labelKey(name: string, lease: bigint): string {
@@ -74,7 +74,7 @@ export function isLabel(value: string): boolean {
 function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
   try {
     const { host, pid, since } = JSON.parse(value) as Record<string, unknown>;
-    const date = dateOf(String(since));
+    const date = toDate(String(since));
     const isValid = typeof host === 'string' && typeof pid === 'number' && !isNaN(date.getTime());
     return isValid ? { host, pid, since: date } : {};
   } catch {

@@ -2,7 +2,7 @@ import { isDate } from 'node:util/types';
 import { asError } from '../../lib/errors.js';
 import { groupBy } from '../../lib/group-by.js';
 import { is, rule, type Rules } from '../../lib/options.js';
-import { dateOf } from '../../lib/this-process.js';
+import { toDate } from '../../lib/this-process.js';
 import { badArgument, CoordinationError } from '../errors.js';
 import {
   type Cursor,
@@ -143,7 +143,7 @@ export function describeRange(from: number, to: number): string {
 export function tickAfter(schedule: Schedule, time: number): number {
   let tick: unknown;
   try {
-    tick = schedule(dateOf(time));
+    tick = schedule(toDate(time));
   } catch (cause) {
     const message = `the schedule threw an error: ${asError(cause).message}`;
     throw new CoordinationError('COORDINATION_BAD_ARGUMENT', message, { cause });

@@ -4,7 +4,7 @@ import { backoffMs } from '../../lib/backoff.js';
 import { asError } from '../../lib/errors.js';
 import { shortText } from '../../lib/logger.js';
 import { onAbort } from '../../lib/on-abort.js';
-import { dateOf } from '../../lib/this-process.js';
+import { toDate } from '../../lib/this-process.js';
 import { type Context, type Operation, runUntil, setTimer } from '../context.js';
 import { CoordinationError, hasCode, leaseLost, timedOut } from '../errors.js';
 import type { Lease } from '../lease.js';
@@ -267,12 +267,12 @@ export class JobRunner extends Participant {
     if (cursor === undefined || clock.now() < this.#quietUntil) return;
     const tick = nextTick(schedule, cursor);
     const isLate = now - tick >= LATE_MS && (overlap === 'queue' || ticks.size === 0);
-    const fields = { job: this.name, agreedTime: dateOf(time) };
+    const fields = { job: this.name, agreedTime: toDate(time) };
     if (isLate) {
-      const late = { ...fields, tick: dateOf(tick), waitsFor: [...ticks.keys()].map(dateOf) };
+      const late = { ...fields, tick: toDate(tick), waitsFor: [...ticks.keys()].map(toDate) };
       logger.warn(late, 'a job is behind its schedule');
     } else if (cursor.time - now >= LATE_MS) {
-      const ahead = { ...fields, cursor: dateOf(cursor.time) };
+      const ahead = { ...fields, cursor: toDate(cursor.time) };
       logger.warn(ahead, 'a job is ahead of the clock of this replica');
     } else {
       return;
@@ -286,7 +286,7 @@ export class JobRunner extends Participant {
     if (step.kind === 'giveUp') return this.#giveUp(operation, lease, state, step);
     const { succeeded } = await this.#commit(lease, state, step, [], keys.cursor);
     if (!succeeded || step.kind !== 'skip') return;
-    const fields = { job: name, from: dateOf(step.first), to: dateOf(step.cursor.time) };
+    const fields = { job: name, from: toDate(step.first), to: toDate(step.cursor.time) };
     context.logger.error(fields, 'skipped ticks that are older than catchUpWindowMs');
     const what = describeRange(step.first, step.cursor.time);
     this.#notify(gaveUp(what, 'they are older than catchUpWindowMs'), fields.from);
@@ -304,7 +304,7 @@ export class JobRunner extends Participant {
     const { witness } = await this.#commit(lease, state, step, writes, runKey);
     if (witness?.lease !== lease.leaseId) return;
     if (attempts > 0 && error === undefined && !isHandedOver) {
-      const fields = { job: name, tick: dateOf(tick), attempt: attempts, reason: NO_RESULT };
+      const fields = { job: name, tick: toDate(tick), attempt: attempts, reason: NO_RESULT };
       context.logger.warn(fields, 'an attempt of a tick has reported no result');
     }
     const attempt = new Attempt(this, lease, tick, attempts + 1, handovers, witness.createRevision);
@@ -336,7 +336,7 @@ export class JobRunner extends Participant {
       witness && witness.modRevision > state.revision && witness.value.includes(lease.id);
     if (first === undefined || !isOwn) return;
 
-    const fields = { job: name, tick: dateOf(first), err: gaveUp(what, error) };
+    const fields = { job: name, tick: toDate(first), err: gaveUp(what, error) };
     context.logger.error(fields, 'gave up a tick');
     this.#notify(fields.err, fields.tick);
 
@@ -410,7 +410,7 @@ class Attempt {
     const { context, name, work, closed } = job;
     const { timeoutMs } = job.policy;
     const control = this.#control;
-    const tick = dateOf(this.tick);
+    const tick = toDate(this.tick);
     const cleanUps = [
       // Names the tick in the log if its work outlasts closeGraceMs.
       context.closing.waitFor(tickKey(`${name}/`, this.tick), lease.signal),

@@ -3,7 +3,7 @@ import { prefixEnd } from '../../client/ranges.js';
 import type { KeyValue } from '../../client/types.js';
 import { formatPaddedId } from '../../lib/ids.js';
 import { is, type Rule } from '../../lib/options.js';
-import { dateOf } from '../../lib/this-process.js';
+import { toDate } from '../../lib/this-process.js';
 import type { Operation } from '../context.js';
 import { decodeValue } from '../values.js';
 import { RESERVED, RUN_KEYS } from './own-keys.js';
@@ -125,7 +125,7 @@ function readPrefix({ context, request }: Operation, prefix: string) {
 }
 
 export function formatTime(time: number): string {
-  return dateOf(time).toISOString();
+  return toDate(time).toISOString();
 }
 
 export function tickKey(prefix: string, tick: number): string {
@@ -156,7 +156,7 @@ function byTick<T>(prefix: string, kvs: readonly KeyValue[], convert: (kv: KeyVa
   const found = new Map<number, T>();
   for (const kv of kvs) {
     const key = kv.key.toString();
-    const tick = dateOf(key.slice(prefix.length)).getTime();
+    const tick = toDate(key.slice(prefix.length)).getTime();
     if (!isNaN(tick) && key === tickKey(prefix, tick)) found.set(tick, convert(kv));
   }
   return found;

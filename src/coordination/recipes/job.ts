@@ -1,7 +1,7 @@
 import { isDate } from 'node:util/types';
 import { opDelete } from '../../client/messages.js';
 import { rule } from '../../lib/options.js';
-import { dateOf } from '../../lib/this-process.js';
+import { toDate } from '../../lib/this-process.js';
 import { checkArgument, checkCall } from '../arguments.js';
 import { type Context, run } from '../context.js';
 import { badArgument } from '../errors.js';
@@ -73,7 +73,7 @@ export class Job implements AsyncDisposable {
       const now = context.process.unixMs();
       const due = cursor ? dueTicks(policy.schedule, cursor, now, MAX_LISTED_TICKS) : [];
       const describe = (tick: number, { attempts = 0, error }: Partial<TickStatus> = {}) => {
-        const status = { tick: dateOf(tick), attempts, isRunning: runs.has(tick) };
+        const status = { tick: toDate(tick), attempts, isRunning: runs.has(tick) };
         return error === undefined ? status : { ...status, error };
       };
       return {

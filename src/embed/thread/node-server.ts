@@ -1,7 +1,7 @@
 import type { Socket } from 'node:net';
 import { setImmediate as nextTurn } from 'node:timers/promises';
 import { MemoryBudget } from '../../admission/memory-budget.js';
-import { SERVER_STOPPED, statusOf } from '../../api/errors.js';
+import { SERVER_STOPPED, toStatus } from '../../api/errors.js';
 import { LocalServices } from '../../api/local-services.js';
 import type { ServerConfig } from '../../config/server-config.js';
 import { type Clock, every, TICK_MS, TickClock } from '../../lib/clock.js';
@@ -161,7 +161,7 @@ export class NodeServer {
       (request, _call, reply) =>
         void answer(request.toString()).then(
           (text) => reply(null, Buffer.from(text)),
-          (error: Error) => reply(statusOf(error, this.logger)),
+          (error: Error) => reply(toStatus(error, this.logger)),
         );
     const transfer = toHandler(async (target) => {
       const failure = await transferLeadership(member, target).then(() => null, packError);

@@ -5,7 +5,7 @@ import {
   type MemoryBudget,
   STREAM_BYTES,
 } from '../../admission/memory-budget.js';
-import { statusOf } from '../../api/errors.js';
+import { toStatus } from '../../api/errors.js';
 import { LocalCall, type LocalServices } from '../../api/local-services.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
@@ -142,7 +142,7 @@ export class NodeSession {
       else if (head.kind === 'halfClose') this.#calls.get(id)?.listener?.onEnd();
       else this.#remove(id)?.cancel();
     } catch (thrown) {
-      this.#end(id, statusOf(asError(thrown), services.logger))?.cancel();
+      this.#end(id, toStatus(asError(thrown), services.logger))?.cancel();
     }
   }
 

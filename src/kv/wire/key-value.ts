@@ -4,7 +4,7 @@ import {
   bigVarintSize,
   DELIMITED,
   delimitedSize,
-  tagOf,
+  fieldTag,
   VARINT,
   varintSize,
   WireReader,
@@ -20,12 +20,12 @@ import type { KeyString } from '../key.js';
  * needs one byte.
  */
 
-const KEY = tagOf(1, DELIMITED);
-const CREATE_REVISION = tagOf(2, VARINT);
-const MOD_REVISION = tagOf(3, VARINT);
-const VERSION = tagOf(4, VARINT);
-const VALUE = tagOf(5, DELIMITED);
-const LEASE = tagOf(6, VARINT);
+const KEY = fieldTag(1, DELIMITED);
+const CREATE_REVISION = fieldTag(2, VARINT);
+const MOD_REVISION = fieldTag(3, VARINT);
+const VERSION = fieldTag(4, VARINT);
+const VALUE = fieldTag(5, DELIMITED);
+const LEASE = fieldTag(6, VARINT);
 
 /** mvccpb.KeyValue, with the key as a string. */
 export interface StoredKeyValue extends Omit<KeyValue, 'key'> {

@@ -1,7 +1,7 @@
 import {
   DELIMITED,
   delimitedSize,
-  tagOf,
+  fieldTag,
   VARINT,
   varintSize,
   WireWriter,
@@ -17,7 +17,7 @@ import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 export const EMPTY_BODY: Buffer = Buffer.alloc(0);
 
 /** `kvs` of RangeResponse, and `prev_kv` of PutResponse. */
-const KV_TAG = tagOf(2, DELIMITED);
+const KV_TAG = fieldTag(2, DELIMITED);
 
 /** RangeResponse. `kvs` are encoded KeyValues. */
 export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: number): Buffer {
@@ -27,11 +27,11 @@ export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: nu
   let position = 0;
   for (const kv of kvs) position = writeDelimited(body, position, KV_TAG, kv);
   if (more) {
-    body[position++] = tagOf(3, VARINT);
+    body[position++] = fieldTag(3, VARINT);
     body[position++] = 1;
   }
   if (count > 0) {
-    body[position++] = tagOf(4, VARINT);
+    body[position++] = fieldTag(4, VARINT);
     writeVarint(body, position, count);
   }
   return body;
@@ -148,7 +148,7 @@ export function* encodeInSteps<T>(
 /** Field numbers of the oneof in ResponseOp, by the kind of the request. */
 const RESPONSE_OP_FIELD = { requestRange: 1, requestPut: 2, requestDeleteRange: 3, requestTxn: 4 };
 
-const SUCCEEDED = Buffer.from([tagOf(2, VARINT), 1]);
+const SUCCEEDED = Buffer.from([fieldTag(2, VARINT), 1]);
 
 /**
  * Builds a TxnResponse. Collects its parts and copies them once at the end, because transactions
@@ -193,14 +193,14 @@ function responsePrefix(field: number, revision: number, bodyBytes: number): Buf
   const memberBytes = delimitedSize(headerBytes) + bodyBytes;
   const operationBytes = delimitedSize(memberBytes);
   const prefix = Buffer.allocUnsafe(delimitedSize(operationBytes) - bodyBytes);
-  prefix[0] = tagOf(3, DELIMITED);
+  prefix[0] = fieldTag(3, DELIMITED);
   let position = writeVarint(prefix, 1, operationBytes);
-  prefix[position++] = tagOf(field, DELIMITED);
+  prefix[position++] = fieldTag(field, DELIMITED);
   position = writeVarint(prefix, position, memberBytes);
-  prefix[position++] = tagOf(1, DELIMITED);
+  prefix[position++] = fieldTag(1, DELIMITED);
   position = writeVarint(prefix, position, headerBytes);
   if (revision !== 0) {
-    prefix[position++] = tagOf(3, VARINT);
+    prefix[position++] = fieldTag(3, VARINT);
     writeVarint(prefix, position, revision);
   }
   return prefix;

@@ -2,7 +2,7 @@ import { WatchResponse } from '../../rpc/generated/etcdserverpb.js';
 import {
   DELIMITED,
   delimitedSize,
-  tagOf,
+  fieldTag,
   VARINT,
   WireWriter,
   writeDelimited,
@@ -29,7 +29,7 @@ export function encodeWatchNotice(watchId: bigint, notice: WatchNotice): Buffer 
 /** The field `fragment`: more events of the same revision follow in the next response. */
 export const FRAGMENT: Buffer = new WireWriter().bool(7, true).finish();
 
-const EVENTS_TAG = tagOf(11, DELIMITED);
+const EVENTS_TAG = fieldTag(11, DELIMITED);
 
 /** The size of encoded events in a response. */
 export function eventsSize(events: readonly Buffer[]): number {
@@ -44,10 +44,10 @@ export function writeEvents(target: Buffer, position: number, events: readonly B
   return position;
 }
 
-const TYPE_TAG = tagOf(1, VARINT);
+const TYPE_TAG = fieldTag(1, VARINT);
 const DELETE_TYPE = 1;
-const KV_TAG = tagOf(2, DELIMITED);
-const PREV_KV_TAG = tagOf(3, DELIMITED);
+const KV_TAG = fieldTag(2, DELIMITED);
+const PREV_KV_TAG = fieldTag(3, DELIMITED);
 
 /** Encodes an mvccpb.Event. Both KeyValues are already encoded. */
 export function encodeEvent(isDelete: boolean, kv: Buffer, prevKv: Buffer | null): Buffer {

@@ -4,7 +4,7 @@ import type { ApplyOutcome } from '../../kv/results.js';
 import { exponentialBounds, OutcomeHistograms } from '../../lib/histogram.js';
 import { LimitedLog } from '../../lib/logger.js';
 import type { LocalContext } from '../context.js';
-import { metricNameOf } from '../requests/request-durations.js';
+import { requestMetricName } from '../requests/request-durations.js';
 
 const NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(CommandKind).map(([name, kind]) => [kind, name]),
@@ -39,7 +39,7 @@ export class SlowApplies {
     // As in etcd, a compacted revision does not count as a failure.
     const hasSucceeded = !(outcome instanceof KvError) || outcome.code === 'KV_COMPACTED';
     this.durations.observe(
-      metricNameOf(command.kind, command.request),
+      requestMetricName(command.kind, command.request),
       hasSucceeded,
       durationMs / 1000,
     );

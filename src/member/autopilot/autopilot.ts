@@ -114,7 +114,7 @@ export class Autopilot {
       this.#probe = { change, index: this.node.appendEmptyEntry() ?? Infinity };
     }
     const { index } = this.#probe;
-    const hasStored = (id: bigint) => consensus.healthOf(id).storedIndex >= index;
+    const hasStored = (id: bigint) => consensus.memberHealth(id).storedIndex >= index;
     return (
       hasQuorum(configuration, hasStored) &&
       wanted.every(({ id, isHealthy }) => !isHealthy || hasStored(id))
@@ -141,7 +141,7 @@ export class Autopilot {
     );
     return stops.reduce(changedMembers, [...members()]).map((member) => {
       const { id, isLearner, incarnation } = member;
-      const health = consensus.healthOf(id);
+      const health = consensus.memberHealth(id);
       const canVote = incarnation !== undefined && !consensus.followers.get(id)?.needsSnapshot;
       return {
         ...member,

@@ -1,6 +1,6 @@
 import { hasAnyPeerUrl, isVoter, type MemberRecord } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
-import { failureDomainOf, hostOf, majorityOf, toleranceOf } from '../../lib/voters.js';
+import { failureDomain, hostOf, majoritySize, failureTolerance } from '../../lib/voters.js';
 import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 
 /*
@@ -69,7 +69,7 @@ function bestVoters(
   /** The drawbacks of giving the next vote to `member`, starting with the most serious one. */
   const listDrawbacks = (member: ObservedMember) => {
     const inZone = knowsZones
-      ? wanted.filter((other) => failureDomainOf(other) === failureDomainOf(member))
+      ? wanted.filter((other) => failureDomain(other) === failureDomain(member))
       : [];
     const onHost = inZone.filter((other) => hostOf(other) === hostOf(member));
     const { isHealthy, isLearner, isLeader } = member;
@@ -88,7 +88,7 @@ function bestVoters(
 /** Whether the leader should go from the present voters to `wanted` now. */
 export function isChangeDue(members: readonly ObservedMember[], wanted: ObservedMember[]): boolean {
   const voters = members.filter(isVoter);
-  const canCommit = toleranceOf([voters, wanted], isHealthy) >= 0;
+  const canCommit = failureTolerance([voters, wanted], isHealthy) >= 0;
   const isChange = movedVotes(members, wanted).length > 0;
   return isChange && canCommit && !mustWait(members, wanted, REPLACE_AFTER);
 }
@@ -108,8 +108,8 @@ function mustWait(
 }
 
 function hasZoneMajority(voters: readonly ObservedMember[]): boolean {
-  const zones = [...groupBy(voters, failureDomainOf).values()];
-  return zones.some((zone) => zone.length >= majorityOf(voters.length));
+  const zones = [...groupBy(voters, failureDomain).values()];
+  return zones.some((zone) => zone.length >= majoritySize(voters.length));
 }
 
 /** The members that get or lose a vote on the way to `wanted`. */

@@ -2,7 +2,7 @@ import { AlarmType } from '../../kv/alarms.js';
 import { decodePublication } from '../../kv/commands.js';
 import { isSuperseded } from '../../kv/members.js';
 import { formatId } from '../../lib/ids.js';
-import { memberIdsOf } from '../../raft/messages.js';
+import { allMemberIds } from '../../raft/messages.js';
 import { HEARTBEATS_BEFORE_ELECTION, type RaftNode } from '../../raft/node.js';
 import type { PeerClient } from '../../raft/ports.js';
 import type { Introduction } from '../../rpc/generated/raftkv.raft.js';
@@ -190,7 +190,7 @@ export class MemberIdentity implements ClusterIdentity {
     const { consensus, kv } = this.context;
     const hasOurData = this.timeline.id !== 0n && this.timeline.id === timeline?.id;
     const isKnown =
-      memberIdsOf(consensus.configuration).includes(caller) ||
+      allMemberIds(consensus.configuration).includes(caller) ||
       kv().member(caller) !== undefined ||
       kv().removedMembers.has(caller);
     if (!hasOurData || isKnown || !consensus.knowsRecentCommits()) return false;

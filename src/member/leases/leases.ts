@@ -1,7 +1,7 @@
 import type { Leave } from '../../admission/admission.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import { bytesOf, type KeyString } from '../../kv/key.js';
+import { keyToBytes, type KeyString } from '../../kv/key.js';
 import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';
@@ -90,7 +90,7 @@ export class Leases {
   /** Renews the lease at the leader. The caller needs write permission for its keys. */
   async keepAlive(id: LeaseId, call: RequestContext = {}): Promise<LeaseRenewed> {
     const kv = this.context.kv();
-    const permissions = kv.permissionsOf(call.caller ?? null);
+    const permissions = kv.permissionsFor(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
     // Only root may renew the lease of a restore, because writes are refused while it exists.
@@ -110,7 +110,7 @@ export class Leases {
     let grantedTtlSeconds = 0;
     const { revision, body: keys } = await this.queries.inSteps(call, function* (kv, budget) {
       while (withKeys && kv.isAttaching) yield;
-      const permissions = kv.permissionsOf(call.caller ?? null);
+      const permissions = kv.permissionsFor(call.caller ?? null);
       permissions?.checkUser();
       if (withKeys) permissions?.checkReadLease(id);
       const lease = ttlSeconds < 0 ? undefined : kv.leases.find(id);
@@ -134,7 +134,7 @@ export class Leases {
    */
   list(call: RequestContext = {}, withOwners = false): Promise<KvResult> {
     return this.queries.inSteps(call, function* (kv, budget) {
-      const permissions = kv.permissionsOf(call.caller ?? null);
+      const permissions = kv.permissionsFor(call.caller ?? null);
       permissions?.checkUser();
       const { revision } = kv;
       const write = (writer: WireWriter, { id, owner }: LeaseRecord): void => {
@@ -259,5 +259,5 @@ export class Leases {
 
 /** The field `keys` of LeaseTimeToLiveResponse. */
 function writeKey(writer: WireWriter, key: KeyString): void {
-  writer.content(5, bytesOf(key));
+  writer.content(5, keyToBytes(key));
 }

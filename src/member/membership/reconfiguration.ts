@@ -8,7 +8,7 @@ import {
   type MemberList,
   type MemberRecord,
 } from '../../kv/members.js';
-import { majorityOf } from '../../lib/voters.js';
+import { majoritySize } from '../../lib/voters.js';
 import type { Configuration } from '../../raft/messages.js';
 import type { RaftNode } from '../../raft/node.js';
 import type { LogPosition, MemberChangeRequest } from '../../rpc/generated/raftkv.raft.js';
@@ -190,10 +190,10 @@ export class ReconfigurationQueue {
     const view: ClusterView = {
       members: kv().members(),
       lastIndex,
-      matchIndexOf: (id) =>
+      peerMatchIndex: (id) =>
         id === memberId ? log.lastIndex : (followers.get(id)?.matchIndex ?? null),
       isHealthy: (id) => {
-        const { isHealthy, storedIndex } = consensus.healthOf(id);
+        const { isHealthy, storedIndex } = consensus.memberHealth(id);
         return isHealthy && storedIndex >= provenIndex;
       },
     };
@@ -207,7 +207,7 @@ export interface ClusterView {
   /** The last index of the leader's log. */
   readonly lastIndex: number;
   /** How much of the leader's log a member is known to hold; null when nothing is known of it. */
-  matchIndexOf(id: bigint): number | null;
+  peerMatchIndex(id: bigint): number | null;
   isHealthy(id: bigint): boolean;
 }
 
@@ -228,7 +228,7 @@ export function checkReconfiguration(
     // The leader still sends the log to a member that was just removed, but that one cannot be
     // promoted.
     if (!target) return 'MEMBER_NOT_FOUND';
-    const matchIndex = view.matchIndexOf(change.id) ?? Infinity;
+    const matchIndex = view.peerMatchIndex(change.id) ?? Infinity;
     const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
     // A learner stops as soon as it has announced its stop.
     if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
@@ -238,7 +238,7 @@ export function checkReconfiguration(
   const voters = members.filter(isVoter);
   // With one more voter, the present voters must form a majority by themselves, so that writes need
   // not wait for the new one. A single voter is exempt, because it cannot.
-  const largerMajority = majorityOf(voters.length + 1);
+  const largerMajority = majoritySize(voters.length + 1);
   const needed = Math.min(largerMajority, voters.length);
   switch (change.kind) {
     case 'add':
@@ -258,7 +258,7 @@ export function checkReconfiguration(
     case 'remove': {
       if (target?.isLearner) return null;
       const remaining = voters.filter((voter) => voter !== target);
-      const majority = majorityOf(remaining.length);
+      const majority = majoritySize(remaining.length);
       return checkVoters(remaining, view, { started: majority, healthy: majority });
     }
     case 'moveVotes':

@@ -67,7 +67,7 @@ export class ReadBarrier {
         if (readIndex === null) {
           this.counts.failed++;
           leave(false);
-          done(errorOf(consensus.isStopped ? 'stopped' : 'late'));
+          done(readError(consensus.isStopped ? 'stopped' : 'late'));
         } else if (lastApplied() >= readIndex || canSkipApply?.(readIndex) === true) {
           leave(true);
           done(null);
@@ -80,7 +80,7 @@ export class ReadBarrier {
             resume: (end) => {
               call.appliedAt = clock.now();
               leave(end === 'applied');
-              done(end === 'applied' ? null : errorOf(end));
+              done(end === 'applied' ? null : readError(end));
             },
           });
         }
@@ -89,7 +89,7 @@ export class ReadBarrier {
   }
 }
 
-function errorOf(end: 'late' | 'stopped'): MemberError {
+function readError(end: 'late' | 'stopped'): MemberError {
   if (end === 'stopped') return stoppedError();
   return new MemberError('MEMBER_TIMEOUT', 'the read was not confirmed and applied in time');
 }
@@ -126,7 +126,7 @@ export class Queries {
   /** Permissions are checked when the read begins. */
   range(request: RangeRequest, call: RequestContext, done: Done<KvResult>): void {
     const open: OpenRead = (kv) => {
-      kv.permissionsOf(call.caller ?? null)?.checkRead(request);
+      kv.permissionsFor(call.caller ?? null)?.checkRead(request);
       return kv.openRange(request);
     };
     // Single-key reads do not wait behind range reads.
@@ -138,7 +138,7 @@ export class Queries {
   rangePart(request: RangeRequest, call: RequestContext, done: Done<RangePart>): void {
     const read = (kv: KvStateMachine): void => {
       const open = (): RangePart => {
-        kv.permissionsOf(call.caller ?? null)?.checkRead(request);
+        kv.permissionsFor(call.caller ?? null)?.checkRead(request);
         return kv.rangePart(request);
       };
       const part = opened(open, kv, done);
@@ -156,7 +156,7 @@ export class Queries {
   /** Executes a transaction that only reads. All its ranges begin at once. */
   txn(txn: TxnRequest, call: RequestContext, done: Done<KvResult>): void {
     const open: OpenRead = (kv) => {
-      kv.permissionsOf(call.caller ?? null)?.checkTxn(txn);
+      kv.permissionsFor(call.caller ?? null)?.checkTxn(txn);
       return kv.openTxn(txn);
     };
     this.#serve('ReadonlyTxn', isSerializableTxn(txn), call, 'reads', done, open);
@@ -326,7 +326,7 @@ export class Queries {
 
 /** @param error undefined if the call was cancelled */
 function fail(done: Done<never>, error: Error | undefined): void {
-  done(error ?? errorOf('late'));
+  done(error ?? readError('late'));
 }
 
 type OnConfirmed = (error?: Error | null) => void;

@@ -16,7 +16,7 @@ const AUTH_NAMES: ReadonlyMap<number, string> = new Map(
 );
 
 /** The name of a command in etcd's metrics. */
-export function metricNameOf(kind: CommandKind, request: Uint8Array): string {
+export function requestMetricName(kind: CommandKind, request: Uint8Array): string {
   if (kind === CommandKind.auth) return AUTH_NAMES.get(request[0] ?? 0) ?? 'unknown';
   return COMMANDS[kind].metricName;
 }
@@ -35,7 +35,7 @@ export class RequestDurations extends OutcomeHistograms {
    * The wrapper holds no reference to the request, which would otherwise stay in memory until the
    * outcome is known.
    *
-   * @param type see metricNameOf
+   * @param type see requestMetricName
    * @param arrivedAt clock reading (ms)
    */
   timed(type: string, done: Done<KvResult>, arrivedAt: number): Done<KvResult> {

@@ -8,7 +8,7 @@ import type { RequestStages } from '../calls.js';
  *
  * @param begunAt clock reading (ms), like `endedAt`
  */
-export function stagesOf(
+export function measureStages(
   { logIndex, confirmedAt, appliedAt }: RequestProgress,
   times: RaftStatus['entryTimes'],
   begunAt: number,

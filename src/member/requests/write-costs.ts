@@ -56,7 +56,7 @@ function isOrdinary({ request }: RequestOp): boolean {
 
 function isPermitted(kv: KvReader, write: Write, caller: Credentials | null): boolean {
   try {
-    const permissions = kv.permissionsOf(caller);
+    const permissions = kv.permissionsFor(caller);
     if ('compare' in write) permissions?.checkTxn(write);
     else if ('ignoreValue' in write) permissions?.checkPut(write);
     else permissions?.checkDeleteRange(write);

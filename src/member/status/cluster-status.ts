@@ -1,7 +1,7 @@
 import { AlarmType } from '../../kv/alarms.js';
 import type { MemberRecord } from '../../kv/members.js';
 import { VERSION } from '../../lib/version.js';
-import { memberIdsOf } from '../../raft/messages.js';
+import { allMemberIds } from '../../raft/messages.js';
 import type {
   BackupStatus,
   ClusterHealth,
@@ -80,7 +80,7 @@ export class StatusReporter {
     const maxAgeMs =
       check === 'new' ? heartbeatIntervalMs : RECENT_CHECK_TIMEOUTS * electionTimeoutMs;
     const { configuration } = consensus;
-    const known = withUnknown(kv().members(), memberIdsOf(configuration));
+    const known = withUnknown(kv().members(), allMemberIds(configuration));
     const statuses = await Promise.all(known.map(({ id }) => this.ask(id, maxAgeMs)));
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
     // This member's own leader comes first, because after a divergence the other side has a leader

@@ -1,5 +1,5 @@
-import { toleranceOf } from '../../lib/voters.js';
-import { memberIdsOf } from '../../raft/messages.js';
+import { failureTolerance } from '../../lib/voters.js';
+import { allMemberIds } from '../../raft/messages.js';
 import { hasVote, type RaftNode, STALLED_AFTER, voterSets } from '../../raft/node.js';
 import type { RaftStatus } from '../../raft/status.js';
 import type { ClusterHealth } from '../../rpc/generated/raftkv.status.js';
@@ -35,7 +35,7 @@ export class HealthCheck {
     const entry = this.#entry;
     const limitMs = STALLED_AFTER * electionTimeoutMs;
     const isAwaited = (id: bigint): boolean => {
-      const { isHealthy, stalledMs, storedIndex } = consensus.healthOf(id);
+      const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
       // Just after an election, no follower is healthy yet.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
@@ -43,7 +43,7 @@ export class HealthCheck {
     for (; ; await clock.sleep(POLL_MS)) {
       const health = currentHealth(consensus);
       if (health === undefined || clock.now() >= at + limitMs) return health;
-      const isWaiting = memberIdsOf(consensus.configuration).some(isAwaited);
+      const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
       // After a pause of this process, all other members seem to have failed until it has read
       // their replies.
@@ -55,9 +55,9 @@ export class HealthCheck {
 /** What the leader knows now. Undefined on other members. */
 export function currentHealth(consensus: RaftStatus): ClusterHealth | undefined {
   if (!consensus.isLeader || consensus.isStopped) return undefined;
-  const isHealthy = (id: bigint) => consensus.healthOf(id).isHealthy;
+  const isHealthy = (id: bigint) => consensus.memberHealth(id).isHealthy;
   return {
-    unhealthyIds: memberIdsOf(consensus.configuration).filter((id) => !isHealthy(id)),
-    tolerance: toleranceOf(voterSets(consensus.configuration), isHealthy),
+    unhealthyIds: allMemberIds(consensus.configuration).filter((id) => !isHealthy(id)),
+    tolerance: failureTolerance(voterSets(consensus.configuration), isHealthy),
   };
 }

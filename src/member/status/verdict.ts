@@ -4,7 +4,7 @@
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
-import { failureDomainOf, majorityOf, toleranceOf, votersAmong } from '../../lib/voters.js';
+import { failureDomain, majoritySize, failureTolerance, votersAmong } from '../../lib/voters.js';
 import type {
   DescribedMember,
   Finding,
@@ -35,12 +35,12 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const voters = members.filter(isVoter);
   // If a majority has a leader, a member without a leader is partitioned or belongs to another
   // timeline.
-  const isPresent = toleranceOf(sets, isLed) >= 0 ? isLed : answers;
+  const isPresent = failureTolerance(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
   const survivesLoss = (lost: readonly DescribedMember[]) =>
-    toleranceOf(sets, (voter) => isHealthy(voter) && !lost.includes(voter)) >= 0;
-  const hasMajority = toleranceOf(sets, isPresent) >= 0;
-  const tolerance = toleranceOf(sets, isHealthy);
+    failureTolerance(sets, (voter) => isHealthy(voter) && !lost.includes(voter)) >= 0;
+  const hasMajority = failureTolerance(sets, isPresent) >= 0;
+  const tolerance = failureTolerance(sets, isHealthy);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
   // A cluster of one or two voters can never survive a loss, so a complete cluster gets no warning
@@ -70,7 +70,7 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const failures = tolerance === 0 ? 'no more failures' : counted(tolerance, 'failure');
   const [incoming, outgoing] = sets.map((set) => {
     const { length } = set;
-    return `${set.filter(isHealthy).length} of ${length} members, quorum ${majorityOf(length)}`;
+    return `${set.filter(isHealthy).length} of ${length} members, quorum ${majoritySize(length)}`;
   });
   const facts = [
     isJoint ? `old voters ${outgoing}, new voters ${incoming}` : incoming,
@@ -93,7 +93,7 @@ function describeZones(
   survivesLoss: (lost: readonly DescribedMember[]) => boolean,
 ): Zone[] {
   const groups = groupBy(members, ({ zone, peerUrls }) =>
-    failureDomainOf({ zone, peerURLs: peerUrls }),
+    failureDomain({ zone, peerURLs: peerUrls }),
   );
   const zones = [...groups].map(([name, group]): Zone => {
     const learners = group.filter(({ isLearner }) => isLearner).length;

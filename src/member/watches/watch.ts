@@ -1,5 +1,5 @@
 import type { ChangeLog, LoggedChange } from '../../kv/change-log.js';
-import { endOf, type KeyString, NO_END } from '../../kv/key.js';
+import { exclusiveEnd, type KeyString, NO_END } from '../../kv/key.js';
 import { encodeEvent } from '../../kv/wire/watch.js';
 import { SeededMap } from '../../lib/seeded-map.js';
 import type { KeyChange, Watch, WatchListener, WatchRequest } from '../calls.js';
@@ -63,7 +63,7 @@ export class HubWatch implements Watch {
     readonly listener: WatchListener,
     public next: number,
   ) {
-    this.end = endOf(request.key, request.rangeEnd) ?? NO_END;
+    this.end = exclusiveEnd(request.key, request.rangeEnd) ?? NO_END;
   }
 
   get syncedRevision(): number {

@@ -122,12 +122,12 @@ export class LevelDisk implements Disk {
     private readonly bufferScale = 1,
   ) {}
 
-  locationOf(name: string): string {
+  describeLocation(name: string): string {
     return join(isRaftDatabase(name) ? this.logDir : this.path, name);
   }
 
   async open(name: string, { create }: { readonly create: boolean }): Promise<Database> {
-    const location = this.locationOf(name);
+    const location = this.describeLocation(name);
     const isLog = isRaftDatabase(name);
     const open = async (): Promise<BufferLevel> => {
       const tuning = isLog ? RAFT_TUNING : create ? NEW_KV_TUNING : KV_TUNING;
@@ -164,7 +164,7 @@ export class LevelDisk implements Disk {
   }
 
   async unreadableEnds(name: string): Promise<UnreadableEnd[]> {
-    const location = this.locationOf(name);
+    const location = this.describeLocation(name);
     const ends: UnreadableEnd[] = [];
     try {
       for (const file of await readdir(location)) {
@@ -180,31 +180,31 @@ export class LevelDisk implements Disk {
   }
 
   exists(name: string): Promise<boolean> {
-    return exists(this.locationOf(name));
+    return exists(this.describeLocation(name));
   }
 
   remove(name: string): Promise<void> {
     // On Windows, a virus scanner may have a file open.
-    return rm(this.locationOf(name), { recursive: true, force: true, maxRetries: 5 });
+    return rm(this.describeLocation(name), { recursive: true, force: true, maxRetries: 5 });
   }
 
   /** Frees a few disk blocks by removing LevelDB's message logs. */
   async removeMessages(name: string): Promise<void> {
     for (const file of ['LOG', 'LOG.old']) {
-      await rm(join(this.locationOf(name), file), { force: true });
+      await rm(join(this.describeLocation(name), file), { force: true });
     }
   }
 
   readFile(name: string): Promise<Buffer | null> {
-    return readFile(this.locationOf(name)).catch(nullIfMissing);
+    return readFile(this.describeLocation(name)).catch(nullIfMissing);
   }
 
   writeFile(name: string, content: Buffer): Promise<void> {
-    return replaceFile(this.locationOf(name), (file) => file.writeFile(content));
+    return replaceFile(this.describeLocation(name), (file) => file.writeFile(content));
   }
 
   async sizeOf(name: string): Promise<number> {
-    const location = this.locationOf(name);
+    const location = this.describeLocation(name);
     let bytes = 0;
     for (const file of await namesIn(location)) {
       bytes += (await stat(join(location, file)).catch(nullIfMissing))?.size ?? 0;

@@ -70,7 +70,7 @@ export class SimDisk implements Disk {
     return this.volume.databases.has(name) || this.volume.files.has(name);
   }
 
-  locationOf(name: string): string {
+  describeLocation(name: string): string {
     return `${this.path}/${name}`;
   }
 
@@ -229,7 +229,7 @@ class SimDatabase implements Database {
   /** Completes the oldest write. */
   #finishNext(): void {
     const { batch, resolve, reject } = this.#pending.shift()!;
-    const failure = this.#failureOf(batch);
+    const failure = this.#drawFailure(batch);
     if (failure) {
       reject(failure);
     } else {
@@ -246,7 +246,7 @@ class SimDatabase implements Database {
    * The first failed write stays among the unsynced ones, because it may have reached the disk.
    * Later ones fail without reaching it.
    */
-  #failureOf(batch: Batch): Error | null {
+  #drawFailure(batch: Batch): Error | null {
     const stored = this.stored;
     if (!stored.hasFailed && !this.disk.takeRoom(sizeOf(batch))) {
       stored.hasFailed = true;

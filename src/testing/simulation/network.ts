@@ -147,7 +147,7 @@ export class Network {
     const to = endpoint.machine;
     // The first message is sent when both ends have accepted the connection.
     const isConnected =
-      !this.#incarnations.has(from) || this.#connections.has(connectionOf(from, boot, to));
+      !this.#incarnations.has(from) || this.#connections.has(connectionKey(from, boot, to));
     if (isConnected) observer?.onRequest(from, rpc, args);
     if (scheduler.tracing) scheduler.note(`${from.name} -> ${to.name} ${rpc} ${brief(args)}`);
     const bytes = encodeArgs(rpc, args);
@@ -185,7 +185,7 @@ export class Network {
    * in src/transport.
    */
   #connect(from: Machine, boot: number, to: Machine): boolean {
-    const connection = connectionOf(from, boot, to);
+    const connection = connectionKey(from, boot, to);
     const [caller, callee] = [this.#incarnations.get(from), this.#incarnations.get(to)];
     if (this.#connections.has(connection) || !caller || !callee) return true;
     if (!from.runs(boot)) return false;
@@ -242,7 +242,7 @@ export function createTransport(
   return { ...(Object.fromEntries(methods) as Transport & PeerClient), isDown };
 }
 
-function connectionOf(from: Machine, boot: number, to: Machine): string {
+function connectionKey(from: Machine, boot: number, to: Machine): string {
   return `${from.name}#${boot} ${to.name}#${to.boot}`;
 }
 

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
 import { clientServices } from '../../../src/api/services.js';
-import { keyOf } from '../../../src/kv/key.js';
+import { toKeyString } from '../../../src/kv/key.js';
 import { silentLogger } from '../../../src/lib/logger.js';
 import { Member } from '../../../src/member/member.js';
 import type { AppendEntriesArgs, AppendEntriesReply } from '../../../src/raft/messages.js';
@@ -49,7 +49,7 @@ test('a leader that was paused does not hand over a lock before a majority confi
     );
     return LockService.Lock.response.decode(response).key;
   };
-  const key = keyOf(await lock(1n));
+  const key = toKeyString(await lock(1n));
   let isOwner = false;
   lock(2n).then(
     () => (isOwner = true),

@@ -162,18 +162,18 @@ test('a compaction beyond the revision ends the stream with an error', async (t)
 
 test('rejects what etcd rejects: other orders, filters and an empty key', async (t) => {
   const { services } = await start(t);
-  const statusOf = async (request: Parameters<typeof RangeRequest.encode>[0]) =>
+  const toStatus = async (request: Parameters<typeof RangeRequest.encode>[0]) =>
     (await stream(services, request)).status;
   const byVersion = { sortTarget: SortTarget.VERSION, sortOrder: SortOrder.ASCEND };
-  assert.deepEqual(await statusOf({ ...ALL, ...byVersion }), {
+  assert.deepEqual(await toStatus({ ...ALL, ...byVersion }), {
     code: 12,
     message: 'RangeStream does not support custom sort orders',
   });
-  assert.deepEqual(await statusOf({ ...ALL, minModRevision: 1 }), {
+  assert.deepEqual(await toStatus({ ...ALL, minModRevision: 1 }), {
     code: 12,
     message: 'RangeStream does not support revision filters',
   });
-  assert.equal((await statusOf({ key: '' }))?.message, 'etcdserver: key is not provided');
+  assert.equal((await toStatus({ key: '' }))?.message, 'etcdserver: key is not provided');
 });
 
 test('sends no part while the budget has no room for it', async (t) => {

@@ -206,7 +206,7 @@ test('a change of roles changes read permissions immediately', async () => {
   const caller = { user: 'alice', revision: null };
   const read = (key: string, rangeEnd = '') => {
     try {
-      auth.driver.machine.permissionsOf(caller)?.checkRead({ key, rangeEnd });
+      auth.driver.machine.permissionsFor(caller)?.checkRead({ key, rangeEnd });
       return 'done';
     } catch (error) {
       return error instanceof KvError ? error.code : 'thrown';

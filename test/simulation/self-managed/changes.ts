@@ -52,19 +52,19 @@ export function checkChange(
   // After a pause, the leader reads replies of any age.
   if (leader.condition.changedMs > unnoticedSinceMs(world)) return;
   const cases = possibleCases(world, leader, [...new Set([...before.voters, ...after.voters])]);
-  const canCommit = cases.filter((working) => toleranceOf(after, working) >= 0);
+  const canCommit = cases.filter((working) => failureTolerance(after, working) >= 0);
   assertInvariant(canCommit.length > 0, 'live majority', describe('no majority works'));
   const isAskedFor = length < before.voters.length && world.askedVoters.has(length);
   assertInvariant(
     isAskedFor ||
-      canCommit.some((working) => toleranceOf(after, working) >= toleranceOf(before, working)),
+      canCommit.some((working) => failureTolerance(after, working) >= failureTolerance(before, working)),
     'tolerance',
     describe('the cluster survives fewer failures'),
   );
 }
 
 /** How many further voters may fail. Negative if no majority works. */
-function toleranceOf(configuration: Configuration, working: readonly MemberId[]): number {
+function failureTolerance(configuration: Configuration, working: readonly MemberId[]): number {
   const ofSet = (voters: readonly MemberId[]): number =>
     voters.filter((id) => working.includes(id)).length - (Math.floor(voters.length / 2) + 1);
   return Math.min(...voterSets(configuration).map(ofSet));

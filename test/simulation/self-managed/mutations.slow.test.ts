@@ -71,7 +71,7 @@ const mutations: readonly Mutation[] = [
         behindMs: 0,
         storedIndex: Infinity,
       };
-      member.consensus.healthOf = () => health;
+      member.consensus.memberHealth = () => health;
     },
   },
   {
@@ -130,7 +130,7 @@ const mutations: readonly Mutation[] = [
 
 /** For the leader, a member that replies has stored everything. */
 function trustHeartbeats({ consensus }: Member): void {
-  override(consensus, 'healthOf', (original) => (id) => {
+  override(consensus, 'memberHealth', (original) => (id) => {
     const health = original(id);
     if (health.silentMs >= calm.raft.electionTimeoutMs || health.storedIndex === 0) return health;
     return { ...health, isHealthy: true, stalledMs: health.silentMs, storedIndex: Infinity };

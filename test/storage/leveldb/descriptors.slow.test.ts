@@ -16,12 +16,12 @@ test(
     t.after(() => rmSync(disk.path, { recursive: true }));
     const keys = Array.from({ length: TABLES + 2 }, (_, table) => `key${TABLES + table}`);
     // Each value fills the write buffer, and is compressed to a small table.
-    const first = new ClassicLevel(disk.locationOf('kv-0'), { writeBufferSize: 64 * 1024 });
+    const first = new ClassicLevel(disk.describeLocation('kv-0'), { writeBufferSize: 64 * 1024 });
     for (const key of keys) await first.put(key, 'v'.repeat(70_000));
     await first.close();
-    assert.ok(readdirSync(disk.locationOf('kv-0')).length > TABLES);
+    assert.ok(readdirSync(disk.describeLocation('kv-0')).length > TABLES);
     for (const name of ['kv-1', 'raft']) {
-      cpSync(disk.locationOf('kv-0'), disk.locationOf(name), { recursive: true });
+      cpSync(disk.describeLocation('kv-0'), disk.describeLocation(name), { recursive: true });
     }
     const databases = [
       await disk.open('raft', { create: false }),

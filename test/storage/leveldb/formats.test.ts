@@ -13,7 +13,7 @@ async function databaseWithTable(t: TestContext) {
   await database.write(Array.from({ length: 200 }, (_, index) => put(`key ${index}`, VALUE)));
   await database.writeTables();
   await database.close();
-  const location = disk.locationOf('some');
+  const location = disk.describeLocation('some');
   const name = readdirSync(location).find((file) => file.endsWith('.ldb'))!;
   return { disk, location, name, table: readFileSync(join(location, name)) };
 }

@@ -14,7 +14,7 @@ const keyOf = (number: number) => Buffer.from(`key ${number}`);
 async function writeValues(t: TestContext, sizes: readonly number[]) {
   const disk = await temporaryDisk(t);
   const database = await disk.open('raft', { create: true });
-  const location = disk.locationOf('raft');
+  const location = disk.describeLocation('raft');
   const newestLog = () => {
     const logs = readdirSync(location).filter((name) => name.endsWith('.log'));
     return join(location, logs.sort().at(-1)!);
