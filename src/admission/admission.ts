@@ -34,11 +34,10 @@ const RESERVE_FACTOR = 4 / 3;
 /** For this long after a refusal, requests may be refused before they are late. */
 const SHEDDING_MS = 1_000;
 /**
- * While requests are refused, a connection may have this much unread input for this time. Otherwise
- * a request may wait until half of its time has passed.
+ * While requests are refused, the input of a flooding connection may wait this long. Other input
+ * may wait until half of the time of its request has passed.
  */
 const MAX_UNREAD_MS = 300;
-const MAX_UNREAD_BYTES = 8 * 1024;
 /** How long refusals are reported. */
 const REPORT_MS = 30_000;
 
@@ -88,16 +87,16 @@ export class Admission {
    * catches up with the connection, so that the requests behind this one have time to finish.
    *
    * @param unreadMs how long the request has waited to be read
-   * @param unreadBytes the input that waits behind it
+   * @param isFlooding many other requests of the connection wait too
    */
-  refusesUnread(owner: Owner, remainingMs: number, unreadMs = 0, unreadBytes = 0): boolean {
+  refusesUnread(owner: Owner, remainingMs: number, unreadMs = 0, isFlooding = false): boolean {
     if (unreadMs <= MAX_UNREAD_MS) return false;
     const { clock, requestTimeoutMs } = this.options;
     const now = clock.now();
     const isLate = unreadMs > Math.min(remainingMs, requestTimeoutMs / 2);
-    const isFlood = unreadBytes > MAX_UNREAD_BYTES && now - this.#refusedAt < SHEDDING_MS;
-    if (isLate || isFlood) this.refuse(owner, now);
-    return isLate || isFlood;
+    const isExcess = isFlooding && now - this.#refusedAt < SHEDDING_MS;
+    if (isLate || isExcess) this.refuse(owner, now);
+    return isLate || isExcess;
   }
 
   /** Counts a refusal, and returns its error. */
@@ -190,13 +189,20 @@ class Lane {
     if (this.canStart(owner)) return start(this.#begin(owner, weight, now));
 
     const leftMs = this.#timeLeft(call);
+    const deadline = now + leftMs;
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
+    // The caller loses the request with less time left, which is usually its oldest. So its new
+    // requests succeed as soon as a flood ends.
+    const oldestId = backlog > this.#maxBacklog(leftMs, now) ? this.#queue.oldest(owner.path) : 0;
+    if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
+      return fail(this.#refuse(owner, now));
+    }
     this.#meanWeight += (weight - this.#meanWeight) / (this.#waiters.size + 1);
-    this.#waiters.set(++this.#lastId, { budget, weight, deadline: now + leftMs, start, fail });
+    this.#waiters.set(++this.#lastId, { budget, weight, deadline, start, fail });
     this.#queue.push(owner.path, this.#lastId);
-    if (backlog <= this.#maxBacklog(leftMs, now)) return;
-    // The oldest request has the least time left. So new requests succeed as soon as a flood ends.
-    this.#take(this.#queue.removeOldest(owner.path))?.fail(this.#refuse(owner, now));
+    if (oldestId === 0) return;
+    this.#queue.removeOldest(owner.path);
+    this.#take(oldestId)?.fail(this.#refuse(owner, now));
   }
 
   /** Whether a request of this owner would start at once. */
@@ -308,7 +314,7 @@ class Lane {
   };
 
   /** Returns undefined if the request has expired. */
-  #take(id = 0): Waiter | undefined {
+  #take(id: number): Waiter | undefined {
     const waiter = this.#waiters.get(id);
     this.#waiters.delete(id);
     return waiter;

@@ -51,11 +51,16 @@ export class FairQueue<T> extends CallerTree {
     return this.#items.length > 0 ? this.#items.shift() : this.#nextGroup().shift();
   }
 
-  /** Removes the oldest item with this path. The path must have another item too. */
-  removeOldest(path: readonly unknown[]): T | undefined {
+  /** The path must have an item. */
+  oldest(path: readonly unknown[]): T {
+    return this.at(path).#items.first as T;
+  }
+
+  /** The path must have another item too. */
+  removeOldest(path: readonly unknown[]): void {
     const group = this.at(path);
     group.add(-1);
-    return group.#items.shift();
+    group.#items.shift();
   }
 
   /** Estimates how many items would be shifted before a new one with this path. */

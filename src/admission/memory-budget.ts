@@ -36,6 +36,8 @@ const MAX_CONNECTION_PART = 5 / 8;
  * now.
  */
 const UNREAD_PART = 1 / 16;
+/** The fraction of the budget that one connection may fill with input that waits to be read. */
+const READ_AHEAD_PART = 1 / 32;
 
 /** A client may pause for this time while others wait for the memory of its responses. */
 const READ_GRACE_MS = 3_000;
@@ -159,11 +161,6 @@ export class MemoryBudget {
   /** Whether another large response may be built. */
   get hasReserve(): boolean {
     return this.reservedBytes <= this.quarterBytes;
-  }
-
-  /** Whether connections may receive more input while their earlier input still waits. */
-  get mayReadAhead(): boolean {
-    return this.held.amount < this.quarterBytes / 2;
   }
 
   /** Starts accounting for a new connection. The connection must close the returned object. */
@@ -418,6 +415,13 @@ export class ConnectionMemory {
    */
   get mayExecute(): boolean {
     return this.heldBytes <= MAX_CONNECTION_PART * this.budget.limitBytes;
+  }
+
+  /** Whether the connection may receive more input while `waitingBytes` are not read yet. */
+  mayReadAhead(waitingBytes: number): boolean {
+    const { held, limitBytes, unauthenticatedBytes } = this.budget;
+    if (!this.isAuthenticated || waitingBytes > READ_AHEAD_PART * limitBytes) return false;
+    return held.amount - unauthenticatedBytes <= MAX_GROWTH_PART * limitBytes;
   }
 
   /** Whether a client with these unread bytes should get no more for now. */

@@ -1,6 +1,7 @@
 import { performance } from 'node:perf_hooks';
 import type { Duplex } from 'node:stream';
 import type { PeerCertificate } from 'node:tls';
+import { MEMBER } from '../admission/callers.js';
 import {
   CALL_BYTES,
   type ConnectionMemory,
@@ -52,6 +53,12 @@ const LINGER_MS = 1_000;
 
 /** The memory that a waiting chunk of input needs besides its bytes. */
 const CHUNK_BYTES = 256;
+/**
+ * A connection floods the member if it has opened this many calls since its input began to wait,
+ * and this much more input follows.
+ */
+const FLOOD_CALLS = 32;
+const FLOOD_BYTES = 8 * 1024;
 
 const EMPTY = Buffer.alloc(0);
 
@@ -93,9 +100,12 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** Set once `authenticateEarly` has begun its check. */
   #cancelEarlyCheck: (() => void) | undefined;
   /** Input that is waiting for this connection's next time slice. */
-  readonly #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
+  #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
   /** The memory of that input, without the chunk that is being read. */
   #unreadBytes = 0;
+  /** `#lastId` when input began to wait, and the owner in whose turns it is read. */
+  #idBeforeBacklog = 0;
+  #scheduledAs = MEMBER;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
   #resumeFrame: (() => void) | null = null;
   /** The part of `memory` that does not belong to calls. */
@@ -334,9 +344,13 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const isScheduled = this.#hasInput;
     this.#input.push({ bytes, receivedAt: this.#lastReceivedAt });
     this.#unreadBytes += bytes.length + CHUNK_BYTES;
-    if (!isScheduled) this.memory.run(this.#readInput);
+    if (!isScheduled) {
+      this.#idBeforeBacklog = this.#lastId;
+      this.#scheduledAs = this.memory.owner;
+      this.memory.run(this.#readInput);
+    }
     if (!this.#hasInput) return;
-    if (!this.memory.budget.mayReadAhead) this.#stream.pause();
+    if (!this.memory.mayReadAhead(this.#unreadBytes)) this.#stream.pause();
     this.#countMemory();
   }
 
@@ -357,10 +371,24 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     } catch (thrown) {
       this.#fail(thrown);
     }
-    if (this.#stream.isPaused() && (!this.#hasInput || budget.mayReadAhead)) this.#stream.resume();
+    if (this.#isClosed) this.#discardInput();
+    const { memory } = this;
+    const mayReceive = !this.#hasInput || memory.mayReadAhead(this.#unreadBytes);
+    if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
-    return this.#hasInput;
+    if (!this.#hasInput || memory.owner === this.#scheduledAs) return this.#hasInput;
+    // The client has authenticated, so the rest is read in the turns of its user.
+    this.#scheduledAs = memory.owner;
+    memory.budget.scheduler.defer(memory.budget.workClass, memory.owner, this.#readInput);
+    return false;
   };
+
+  /** A pending write can keep a closed connection in memory, where nothing is charged for it. */
+  #discardInput(): void {
+    this.#input = new Fifo();
+    this.#unreadBytes = 0;
+    this.#resumeFrame = null;
+  }
 
   /** Reads the oldest chunk until it ends or the time slice is over. */
   #readChunk(): void {
@@ -460,9 +488,11 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const { unary, streams, unknownMethod, earlyAdmission } = this.server;
     const single = unary.get(head.path);
     const { memory, unreadMs } = this;
+    const isFlooding =
+      streamId - this.#idBeforeBacklog > 2 * FLOOD_CALLS && this.#unreadBytes > FLOOD_BYTES;
     const isShed = earlyAdmission
       .get(head.path)
-      ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, this.#unreadBytes);
+      ?.refusesUnread(memory.owner, head.timeoutMs - unreadMs, unreadMs, isFlooding);
     if (single && isShed) {
       this.#lastShedId = streamId;
       single.meter.end(TOO_MANY_REQUESTS.code, single.meter.begin());

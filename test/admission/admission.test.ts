@@ -104,11 +104,12 @@ test('a flood delays neither a quiet client, nor the leases and locks of its own
   const renew: Request = async (_, call) =>
     assert.equal((await member.leases.keepAlive(id, call)).ttlSeconds, 5);
   const { term } = member;
-  const refusesUnread = (bytes: number) => member.admission.refusesUnread(BUSY, 1500, 500, bytes);
-  assert.equal(refusesUnread(100_000), false);
+  const refusesUnread = (isFlooding: boolean) =>
+    member.admission.refusesUnread(BUSY, 1500, 500, isFlooding);
+  assert.equal(refusesUnread(true), false);
   const flood = offer(put, 1000, 8);
   await sim.pass(3000);
-  assert.deepEqual([refusesUnread(0), refusesUnread(100_000)], [false, true]);
+  assert.deepEqual([refusesUnread(false), refusesUnread(true)], [false, true]);
   await assertAllOk(offer(put, 10, 5, QUIET), offer(unlock, 10, 5), offer(renew, 1, 5));
   assert.ok((await sim.finish('the flood', flood)).includes(REFUSED));
   assert.equal(member.term, term);
@@ -185,4 +186,12 @@ test('a large write waits behind small ones, and a list waits until its own dead
   for (let count = 0; count < 100; count++) enter(lists, 1);
   await sim.pass(10_000);
   assert.deepEqual(failures, []);
+});
+
+test('a request with little time left does not displace one with more', async () => {
+  const { sim, member, offer } = await start(300);
+  const flood = offer(put, 1000, 4);
+  await sim.pass(3000);
+  const patient = put(member, { budget: { ...MEMBER_BUDGET, owner: BUSY }, remainingMs: 60_000 });
+  await sim.finish('the put', Promise.all([patient, flood]));
 });

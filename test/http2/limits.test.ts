@@ -599,3 +599,35 @@ test('permits pings after data was sent, and otherwise ends the connection with 
   assert.equal(await client.goAway(), ErrorCode.ENHANCE_YOUR_CALM);
   assert.equal(client.of(0, GOAWAY)[0]?.payload.subarray(8).toString(), 'too_many_pings');
 });
+
+test('input that waits to be read is charged and limited, and is released when the connection closes', async (t) => {
+  const clock = stopTime(t);
+  const pending: unknown[] = [];
+  const slow: UnaryHandler = (_request, call) => {
+    clock.jump(100);
+    pending.push(call);
+  };
+  const budget = new MemoryBudget({ limitBytes: 32 * MIB });
+  const tables = [{ unary: new Map([[WAIT, slow]]), streams: new Map() }];
+  const [near] = duplexPair();
+  grpcServer({ tables, budget }).accept(near);
+  near.push(opening);
+  await turn();
+  const chunks = Array.from({ length: 100 }, (_, place) => {
+    const chunk = Buffer.concat([
+      callOf(2 * place + 1, WAIT),
+      frame(0xee, 0, 0, Buffer.alloc(16_000)),
+    ]);
+    near.push(chunk);
+    return new WeakRef(chunk.buffer);
+  });
+  assert.ok(near.isPaused());
+  assert.ok(budget.bytes > MIB && budget.bytes < 1.1 * MIB, String(budget.bytes));
+  near.destroy();
+  await until('the input is released', async () => {
+    await turn();
+    heapBytes();
+    return chunks[50]!.deref() === undefined;
+  });
+  assert.ok(pending.length < 50);
+});

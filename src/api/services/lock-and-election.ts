@@ -1,6 +1,6 @@
 import { opDelete, opPut } from '../../client/messages.js';
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
-import { prefixRange } from '../../coordination/values.js';
+import { isCreatedAt, prefixRange } from '../../coordination/values.js';
 import { keyToBytes, toKeyString, type KeyString } from '../../kv/key.js';
 import {
   KVService,
@@ -43,7 +43,7 @@ function lockService(recipes: Recipes, encoder: ResponseEncoder): ServiceTable {
         );
       }),
       recipes.unary(LockService.Unlock, async ({ key }, store) => {
-        const { header } = await store.call(KVService.DeleteRange, { key });
+        const { header } = await store.call(KVService.DeleteRange, { key }, Infinity);
         return UnlockResponse.encode({ header });
       }),
     ]),
@@ -83,7 +83,9 @@ function electionService(recipes: Recipes, encoder: ResponseEncoder): ServiceTab
       }),
       recipes.unary(ElectionService.Resign, async (request, store) => {
         const { key, rev } = requireLeaderKey(request);
-        const { header } = await store.changeIfCreatedAt(keyToBytes(key), rev, opDelete(keyToBytes(key)));
+        const bytes = keyToBytes(key);
+        const resign = { compare: [isCreatedAt(bytes, rev)], success: [opDelete(bytes)] };
+        const { header } = await store.txn(resign, Infinity);
         return ResignResponse.encode({ header });
       }),
     ]),
@@ -136,7 +138,10 @@ function observe(recipes: Recipes) {
       const header = leader?.header;
       if (kv && kv.modRevision !== sent) await send(LeaderResponse.encode({ header, kv }));
       sent = kv?.modRevision ?? 0;
-      return { range: kv ? { key: kv.key } : candidateRange(name), revision: header?.revision ?? 0 };
+      return {
+        range: kv ? { key: kv.key } : candidateRange(name),
+        revision: header?.revision ?? 0,
+      };
     };
     while (!signal.aborted) {
       const { range, revision } = await sendLeader();

@@ -74,7 +74,7 @@ export class RecipeStore implements QueueStore {
     return this.parts.member.isUpToDate;
   }
 
-  /** By default, a request does not start after the deadline of the client's call. */
+  /** By default, a request does not start after the client's deadline. Releases pass Infinity. */
   async call<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
