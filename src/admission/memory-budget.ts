@@ -217,8 +217,9 @@ export class MemoryBudget {
     }
     // The new queue keeps the order of this search, in which owners that had room came last.
     this.#waiters = new FairQueue();
-    for (const waiter of passed)
+    for (const waiter of passed) {
       this.#waiters.push(waiter.owner.path, waiter, this.#isBacklogFirst);
+    }
     this.#passed = null;
     if (this.#needsSearch) this.wake();
     return false;

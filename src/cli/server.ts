@@ -5,7 +5,7 @@ import { getHeapSpaceStatistics, getHeapStatistics, setFlagsFromString } from 'n
 import type * as Koffi from 'koffi';
 import { gatherOptions, reloadingReplicaOptions, resolveOptions } from '../config/config.js';
 import { readablePath } from '../config/credentials.js';
-import { listDirectories, isExposed, prepareDataDir } from '../config/directories.js';
+import { isExposed, listDirectories, prepareDataDir } from '../config/directories.js';
 import { withDiscovered } from '../config/discovery-srv.js';
 import { ConfigError } from '../config/errors.js';
 import * as serverFlags from '../config/flags.js';

@@ -297,7 +297,8 @@ export class FrameReader {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
     for (let checkAt = BYTES_PER_CHECK; at < chunk.length && !this.#isPaused;) {
-      const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : frameSize(chunk, at);
+      const size =
+        chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : frameSize(chunk, at);
       if (at + size > chunk.length) {
         this.#keep(chunk, at, size);
         return chunk.length;

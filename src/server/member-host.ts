@@ -19,10 +19,10 @@ import type { openDataDirectory } from '../storage/leveldb/level-disk.js';
 import type { Handshake } from '../transport/handshake.js';
 import { startPeerServer } from '../transport/server.js';
 import { GrpcTransport } from '../transport/transport.js';
+import { logIgnoredOptions } from './ignored-options.js';
 import { API, openPeerTls, TRANSPORT } from './keys.js';
 import { serveClients } from './serve-clients.js';
 import type { Startup } from './startup.js';
-import { logIgnoredOptions } from './ignored-options.js';
 
 const MIN_LARGEST_REQUESTS = 16;
 

@@ -1,7 +1,7 @@
 // Admission control as clients see it, over each way to reach a real member.
 import assert from 'node:assert/strict';
 import { test, type TestContext } from 'node:test';
-import { MAX_WEIGHT } from '../../src/admission/admission.js';
+import { type Leave, MAX_WEIGHT } from '../../src/admission/admission.js';
 import { Gateway } from '../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
@@ -78,7 +78,7 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
   t.after(() => channel.close());
   await member.leases.grant(3600, 1n);
   const { revision } = member;
-  let leave = (_isDone: boolean): void => undefined;
+  let leave: Leave = () => undefined;
   const call = { budget: MEMBER_BUDGET };
   const { writes } = member.admission.lanes;
   writes.enter(call, 2 * MAX_WEIGHT, clock.now(), (given) => (leave = given), assert.fail);

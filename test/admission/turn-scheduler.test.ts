@@ -77,10 +77,12 @@ test('a class that overruns the turn does not starve a later one', () => {
 
 test('users get equal time, whatever the number and the size of their tasks', () => {
   const { add, flood, turn } = start();
-  for (let connection = 0; connection < 100; connection++)
+  for (let connection = 0; connection < 100; connection++) {
     flood('bob', new Owner('bob', 'a', connection));
-  for (let tasks = 0; tasks < 10_000; tasks++)
+  }
+  for (let tasks = 0; tasks < 10_000; tasks++) {
     add('input', 'alice', 1 / 8, new Owner('alice', 'a', 100));
+  }
   for (let tasks = 0; tasks < 100; tasks++) add('input', 'carol', 20, new Owner('carol', 'a', 101));
   const all = Array.from({ length: 100 }, turn).flat();
   const times = [count(all, 'bob'), count(all, 'alice') / 8, count(all, 'carol') * 20];
@@ -89,8 +91,9 @@ test('users get equal time, whatever the number and the size of their tasks', ()
 
 test('a new connection does not wait for a round of the busy ones', () => {
   const { add, flood, turn } = start();
-  for (let connection = 0; connection < 100; connection++)
+  for (let connection = 0; connection < 100; connection++) {
     flood('busy', new Owner('', 'a', connection));
+  }
   Array.from({ length: 300 }, turn);
   add('input', 'new', 1, new Owner('', 'a', 100));
   assert.ok([...turn(), ...turn()].includes('new'));

@@ -68,7 +68,8 @@ export class FakeMember implements MemberApi {
   readonly auth: AuthApi = {
     view: this.authStore,
     isBehind: false,
-    permissionsFor: (caller) => callerPermissions(this.authStore, caller, { find: () => undefined }),
+    permissionsFor: (caller) =>
+      callerPermissions(this.authStore, caller, { find: () => undefined }),
     userOfToken: (digest) => this.tokens.get(digest) ?? null,
     onChanged: (listener) => {
       this.#authListeners.add(listener);

@@ -55,8 +55,9 @@ export class Replicas {
       rmSync(replicas.directory, { recursive: true, force: true });
     });
     createPeerSecret(join(replicas.directory, 'secret'));
-    while (replicas.#clientPorts.length < CLIENT_PORTS)
+    while (replicas.#clientPorts.length < CLIENT_PORTS) {
       replicas.#clientPorts.push(await freePort());
+    }
     return replicas;
   }
 

@@ -15,7 +15,7 @@ export async function put(member: MemberProcess, key: string, value = ''): Promi
 
 export async function keysOf(member: MemberProcess): Promise<string[]> {
   const { kvs = [] } = await member.call(methods.range, { ...EVERYTHING, keys_only: true });
-  return (kvs as Decoded[]).map(({ key }) => String(key));
+  return (kvs as Decoded[]).map(({ key }) => (key as Buffer).toString());
 }
 
 /** The fields of the lines with this message, of all starts of the members. */

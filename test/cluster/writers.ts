@@ -156,10 +156,10 @@ export async function assertMembersEqual({ members }: Cluster): Promise<void> {
 export async function assertNothingLost(cluster: Cluster, writers: Writers): Promise<void> {
   const lost = new Set(writers.acknowledged);
   for (const kv of await contentOf(cluster.members[0] as MemberProcess)) {
-    const key = String(kv['key']);
+    const key = (kv['key'] as Buffer).toString();
     if (!key.startsWith(writers.prefix)) continue;
     lost.delete(key);
-    assert.equal(String(kv['value']), valueOf(key));
+    assert.equal((kv['value'] as Buffer).toString(), valueOf(key));
     assert.equal(kv['version'], 1n, `${key} was put more than once`);
     assert.ok(writers.sent.has(key), `${key} is there and was never sent`);
   }

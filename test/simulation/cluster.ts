@@ -1,8 +1,8 @@
 import { crc32 } from 'node:zlib';
 import { FIRST_COMMAND_VERSION } from '../../src/kv/commands.js';
 import { encodeMemberKey } from '../../src/kv/members.js';
-import type { MembershipChange } from '../../src/member/environment.js';
 import { RaftkvError } from '../../src/lib/errors.js';
+import type { MembershipChange } from '../../src/member/environment.js';
 import { Member, type MemberPorts } from '../../src/member/member.js';
 import { defaultMemberOptions, type MemberOptions } from '../../src/member/options.js';
 import type { Configuration, LogEntry, LogIndex, MemberId } from '../../src/raft/messages.js';

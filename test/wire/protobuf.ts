@@ -47,8 +47,7 @@ function receivedValue(value: unknown): DecodedValue {
   if (Array.isArray(value)) return value.map(receivedValue);
   if (value instanceof protobuf.Message) return receivedFields(value);
   const isInteger = typeof value === 'number' || value instanceof protobuf.util.Long;
-  // eslint-disable-next-line @typescript-eslint/no-base-to-string -- a Long prints its digits
-  return isInteger ? BigInt(String(value)) : (value as DecodedValue);
+  return isInteger ? BigInt((value as number).toString()) : (value as DecodedValue);
 }
 
 function receivedFields(message: object): Decoded {

@@ -54,8 +54,9 @@ export function probes(
   };
   // A member whose data is being replaced is not ready, but must not be restarted.
   const livenessRead: Check = async () => {
-    if (!member.isReplacingData)
+    if (!member.isReplacingData) {
       await localRead((error) => isRefusal(error) || isDataUnavailable(error));
+    }
   };
   const nonLearner: Check = async () => {
     if (!member.membership.servesClients) throw new Error('not supported for learner');

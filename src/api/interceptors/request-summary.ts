@@ -1,4 +1,4 @@
-import { keyToBytes, type KeyRange, type KeyString } from '../../kv/key.js';
+import { type KeyRange, type KeyString, keyToBytes } from '../../kv/key.js';
 import { formatId } from '../../lib/ids.js';
 import { shortText } from '../../lib/logger.js';
 import type { MessageType } from '../../rpc/message.js';

@@ -1,7 +1,7 @@
 import { opDelete, opPut } from '../../client/messages.js';
 import { exclusive } from '../../coordination/recipes/lock-queue.js';
 import { isCreatedAt, prefixRange } from '../../coordination/values.js';
-import { keyToBytes, toKeyString, type KeyString } from '../../kv/key.js';
+import { type KeyString, keyToBytes, toKeyString } from '../../kv/key.js';
 import {
   KVService,
   RangeRequest_SortOrder as SortOrder,

@@ -13,7 +13,7 @@ import {
 } from '../../coordination/recipes/lock-queue.js';
 import { isCreatedAt, type KeySelector, prefixRange } from '../../coordination/values.js';
 import { asOfNow } from '../../kv/auth/permissions.js';
-import { keyToBytes, toKeyString, type KeyString } from '../../kv/key.js';
+import { type KeyString, keyToBytes, toKeyString } from '../../kv/key.js';
 import type { Clock } from '../../lib/clock.js';
 import { asError } from '../../lib/errors.js';
 import type { Logger } from '../../lib/logger.js';

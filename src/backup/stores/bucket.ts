@@ -127,7 +127,9 @@ export class BackupBucket implements FileStore {
         await this.#discard((options) => this.#s3.deleteObject(this.#object(name), options));
       }
       const { message } = asError(cause);
-      throw new UnverifiedBackupError(`${this.describeLocation(name)} cannot be read back: ${message}`);
+      throw new UnverifiedBackupError(
+        `${this.describeLocation(name)} cannot be read back: ${message}`,
+      );
     }
   }
 

@@ -166,7 +166,8 @@ export class KeyTree {
     this.#change(events);
     for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
     // Listing the rows of a large tree takes milliseconds, so changes are collected first.
-    if (this.#isUpdateDue || !events.some(({ isDelete, entry }) => isDelete || entry.version === 1)) return;
+    if (this.#isUpdateDue || !events.some(({ isDelete, entry }) => isDelete || entry.version === 1))
+      return;
     this.#isUpdateDue = true;
     setTimeout(() => {
       this.#isUpdateDue = false;

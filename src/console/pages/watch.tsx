@@ -67,9 +67,9 @@ export function WatchPage() {
           value={prefix}
           spellcheck={false}
           onChange={(event) => {
- setPaused(null);
- setParameters({ prefix: event.currentTarget.value });
- }}
+            setPaused(null);
+            setParameters({ prefix: event.currentTarget.value });
+          }}
         />
         <input
           type="search"

@@ -187,7 +187,9 @@ export async function lock(
 ): Promise<Lock> {
   checkCall(method, { name: wanted.name }, options, LOCK);
   return acquire(context, wanted, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, 'COORDINATION_LOCK_TIMEOUT', (operation) => lockHolder(operation, wanted.blockers)),
+    rethrowWithHolder(context, thrown, 'COORDINATION_LOCK_TIMEOUT', (operation) =>
+      lockHolder(operation, wanted.blockers),
+    ),
   );
 }
 

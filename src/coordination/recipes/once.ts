@@ -90,7 +90,9 @@ export async function once<R>(
   checkCall('once', { name: key, work }, options, ONCE);
   const { keepMs = DEFAULT_KEEP_MS } = options;
   const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, 'COORDINATION_TIMEOUT', (operation) => claimHolder(operation, key)),
+    rethrowWithHolder(context, thrown, 'COORDINATION_TIMEOUT', (operation) =>
+      claimHolder(operation, key),
+    ),
   );
   if (claimed === null) return { ran: false };
   const { lock } = claimed;

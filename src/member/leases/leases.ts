@@ -1,7 +1,7 @@
 import type { Leave } from '../../admission/admission.js';
 import { CommandKind } from '../../kv/commands.js';
 import { MAX_LEASE_TTL_SECONDS } from '../../kv/execute.js';
-import { keyToBytes, type KeyString } from '../../kv/key.js';
+import { type KeyString, keyToBytes } from '../../kv/key.js';
 import type { LeaseRecord } from '../../kv/lease-table.js';
 import type { KvResult } from '../../kv/results.js';
 import { EMPTY_BODY, encodeInSteps } from '../../kv/wire/responses.js';

@@ -13,7 +13,7 @@ import type { MemberContext } from '../context.js';
 import { type MemberError, OVERLOADED } from '../errors.js';
 import type { NoSpaceAlarm } from '../space/no-space-alarm.js';
 import { leaving, type PendingProposals, writeRefusal } from './proposals.js';
-import { requestMetricName, type RequestDurations } from './request-durations.js';
+import { type RequestDurations, requestMetricName } from './request-durations.js';
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
 /**
@@ -85,7 +85,11 @@ export class Proposer {
         return this.#refuse(refusal, done);
       }
       const deadline = now + this.context.requestTimeoutMs;
-      const timed = this.durations.timed(requestMetricName(kind, request), leaving(leave, done), now);
+      const timed = this.durations.timed(
+        requestMetricName(kind, request),
+        leaving(leave, done),
+        now,
+      );
       const sequence = this.pending.add(timed, deadline, consensus.term);
       const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
       this.#send(sequence, payload, call, deadline);

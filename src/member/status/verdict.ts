@@ -4,7 +4,7 @@
  */
 import { isVoter } from '../../kv/members.js';
 import { groupBy } from '../../lib/group-by.js';
-import { failureDomain, majoritySize, failureTolerance, votersAmong } from '../../lib/voters.js';
+import { failureDomain, failureTolerance, majoritySize, votersAmong } from '../../lib/voters.js';
 import type {
   DescribedMember,
   Finding,

@@ -6,9 +6,9 @@ import {
   decodeReply,
   encodeArgs,
   encodeReply,
+  REPLY_FIELDS,
   type RpcName,
   type Rpcs,
-  REPLY_FIELDS,
 } from '../../transport/messages.js';
 import { isForEntries } from '../../transport/peer.js';
 import type { Links } from './links.js';

@@ -1,7 +1,7 @@
 import assert from 'node:assert/strict';
 import { test } from 'node:test';
-import { Owner } from '../../../src/admission/callers.js';
 import { setImmediate as turn } from 'node:timers/promises';
+import { Owner } from '../../../src/admission/callers.js';
 import { snapshotHandler } from '../../../src/api/services/maintenance.js';
 import { bboltChunks } from '../../../src/backup/format/bbolt.js';
 import { withHash } from '../../../src/backup/format/hash.js';

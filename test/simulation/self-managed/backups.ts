@@ -1,5 +1,5 @@
 import { type EtcdBackup, FIRST_ENTRY } from '../../../src/backup/format/reader.js';
-import { NOTHING, buildOffer } from '../../../src/backup/restore/listing.js';
+import { buildOffer, NOTHING } from '../../../src/backup/restore/listing.js';
 import { type ClusterMember, restoreMember } from '../../../src/backup/restore/new-member.js';
 import type { Restorer } from '../../../src/backup/restore/offers.js';
 import { emptyStateAt } from '../../../src/kv/load.js';

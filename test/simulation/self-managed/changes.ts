@@ -57,7 +57,9 @@ export function checkChange(
   const isAskedFor = length < before.voters.length && world.askedVoters.has(length);
   assertInvariant(
     isAskedFor ||
-      canCommit.some((working) => failureTolerance(after, working) >= failureTolerance(before, working)),
+      canCommit.some(
+        (working) => failureTolerance(after, working) >= failureTolerance(before, working),
+      ),
     'tolerance',
     describe('the cluster survives fewer failures'),
   );
