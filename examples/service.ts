@@ -67,7 +67,7 @@ async function sendReport({ tick, signal }: JobRun): Promise<void> {
   }
 }
 
-// Each tenant has one replica. It moves to another one only after this work has ended.
+// Each tenant is assigned to one replica, and moves to another only after this work has ended.
 const tenants = coordinator.assign('tenants', TENANTS.split(','), serveTenant);
 
 async function serveTenant({ item: tenant, signal, token }: AssignedItem): Promise<void> {
@@ -84,6 +84,6 @@ await app.listen({ port: Number(PORT), host: PEER_URL ? 'localhost' : '0.0.0.0' 
 
 async function stop(): Promise<void> {
   await app.close(); // waits for requests
-  await node.close(); // aborts the work, waits until it has stopped, and hands the vote on
+  await node.close(); // stops the running work, then hands this member's vote to another one
 }
 process.once('SIGTERM', () => void stop()).once('SIGINT', () => void stop());

@@ -1,6 +1,6 @@
 /**
- * Makes an application a member of a cluster, so that it can coordinate through it. Start with
- * {@link startNode}.
+ * Makes an application a member of a cluster, so that the application's processes can coordinate
+ * with each other. Start with {@link startNode}.
  *
  * @module raftkv
  */

@@ -9,36 +9,41 @@ export const MAX_WEIGHT = 16_000;
 const MAX_BACKLOG = 32_000;
 
 /**
- * The kinds of requests, with the weight that can run at once. Each kind has its own lane, so a
- * flood of puts or lists does not delay what keeps leases, locks and the cluster alive.
+ * The kinds of requests, each with the total weight that can run at once. Each kind has its own
+ * lane (see `Lane`), so a flood of puts or lists does not delay the requests that keep leases,
+ * locks and the cluster alive.
  */
 export const CAPACITIES = {
   writes: MAX_WEIGHT,
   /** Revocations, releases of locks, compactions and administration. */
   urgentWrites: MAX_WEIGHT / 8,
   renewals: MAX_WEIGHT,
-  /** Linearizable reads, until the leader is confirmed. */
+  /** Linearizable reads. A read occupies this lane only until the leader is confirmed. */
   reads: MAX_WEIGHT,
-  /** Reads of ranges, until their first step. */
+  /** Range reads. A read occupies this lane only until its first step has run. */
   lists: 16,
-  /** Reads with several steps. Each holds its partial result in memory. */
+  /** Range reads that need several steps. Each holds its partial result in memory. */
   longLists: 3,
 } as const;
 
 /** How long running requests may delay each other before further ones wait in the queue. */
 const TARGET_DELAY_MS = 500;
-/** The window does not shrink below this weight. */
+/** The window of a lane, which limits the weight in flight, does not shrink below this value. */
 const MIN_WINDOW = 64;
 /** A connection with no other request in a lane may exceed the lane's limits by this factor. */
 const RESERVE_FACTOR = 4 / 3;
-/** For this long after a refusal, requests may be refused before they are late. */
+/**
+ * For this long after a refusal, the member sheds load: it may also refuse requests that could
+ * still meet their deadline.
+ */
 const SHEDDING_MS = 1_000;
 /**
- * While requests are refused, the input of a flooding connection may wait this long. Other input
- * may wait until half of the time of its request has passed.
+ * While the member sheds load, it refuses a request from a flooding connection if the request has
+ * waited this long to be read. Requests from other connections may wait until half of their time
+ * has passed.
  */
 const MAX_UNREAD_MS = 300;
-/** How long refusals are reported. */
+/** How long `shedCaller` keeps reporting a refusal. */
 const REPORT_MS = 30_000;
 
 /**
@@ -75,19 +80,20 @@ export class Admission {
   constructor(readonly options: AdmissionOptions) {}
 
   /**
-   * The caller of the latest refused request, if the refusal is recent. Refusals go to callers with
-   * a long backlog.
+   * The caller of the latest refused request, if the refusal is recent. This points to the source
+   * of the overload, because refusals hit the callers with a long backlog.
    */
   get shedCaller(): Owner | null {
     return this.options.clock.now() - this.#refusedAt < REPORT_MS ? this.#refusedOwner : null;
   }
 
   /**
-   * Whether a request is refused because it has waited too long in its connection. The member then
-   * catches up with the connection, so that the requests behind this one have time to finish.
+   * Whether to refuse a request because it has waited too long to be read from its connection.
+   * Refusing it lets the member catch up with the connection's input, so that the requests behind
+   * this one have time to finish.
    *
    * @param unreadMs how long the request has waited to be read
-   * @param isFlooding many other requests of the connection wait too
+   * @param isFlooding whether many other requests of the connection are waiting too
    */
   refusesUnread(owner: Owner, remainingMs: number, unreadMs = 0, isFlooding = false): boolean {
     if (unreadMs <= MAX_UNREAD_MS) return false;
@@ -130,12 +136,14 @@ interface Waiter {
  * Admission control for one kind of request.
  *
  * All requests start at once until one takes too long. From then on, a window limits the weight in
- * flight to what the cluster finishes within the target delay. The others wait in a queue in which
- * callers take turns. A request is refused when its turn comes too late for its deadline. While
- * that happens, a caller with a long backlog loses its oldest request for each new one.
+ * flight to what the cluster finishes within the target delay. The remaining requests wait in a
+ * queue in which callers take turns. A request is refused when its turn comes too late for its
+ * deadline. While requests are being refused, each new request from a caller with a long backlog
+ * displaces that caller's oldest one.
  *
- * The window is measured as in TCP: one request at a time is the probe, and a completed request
- * acknowledges all requests that started before it. So a lost request does not occupy the window.
+ * The window is measured as in TCP: the latency of one request at a time (the probe) is timed, and
+ * a completed request acknowledges all requests that started before it. So a lost request does not
+ * occupy the window.
  */
 class Lane {
   /** The weight of the requests that have started and not ended. */
@@ -144,13 +152,13 @@ class Lane {
   /** The queue has only ids, so that a request that has expired does not stay in memory. */
   readonly #queue = new FairQueue<number>();
   readonly #waiters = new Map<number, Waiter>();
-  /** An estimate for the requests in the queue. */
+  /** The estimated mean weight of the requests in the queue. */
   #meanWeight = 1;
   #lastId = 0;
   #isDrainScheduled = false;
   /**
-   * The total weight of all started requests, and that total at the start of the newest request
-   * that has completed.
+   * `#started` is the total weight of all requests started so far. `#acknowledged` is the value
+   * that `#started` had when the newest completed request started.
    */
   #started = 0;
   #acknowledged = 0;
@@ -191,8 +199,9 @@ class Lane {
     const leftMs = this.#timeLeft(call);
     const deadline = now + leftMs;
     const backlog = this.#queue.turnsBefore(owner.path) * this.#meanWeight;
-    // The caller loses the request with less time left, which is usually its oldest. So its new
-    // requests succeed as soon as a flood ends.
+    // If the caller's backlog is too long, refuse either this request or the caller's oldest one,
+    // whichever has less time left. That is usually the oldest, so the caller's new requests
+    // succeed as soon as a flood ends.
     const oldestId = backlog > this.#maxBacklog(leftMs, now) ? this.#queue.oldest(owner.path) : 0;
     if (deadline < (this.#waiters.get(oldestId)?.deadline ?? -Infinity)) {
       return fail(this.#refuse(owner, now));
@@ -218,11 +227,15 @@ class Lane {
       this.#waiters.delete(id);
       fail(error);
     }
-    // If all requests in the window were lost, only a new request can open it again.
+    // If all requests in the window were lost, none of them will complete and free the window.
+    // Start another request, whose completion acknowledges the lost ones.
     if (Math.max(this.#inFlight, this.running.amount) < this.capacity) this.#startNext(now);
   }
 
-  /** The request timeout tells a client to try another member. It does not limit a scan. */
+  /**
+   * Returns how long a request may wait. The member's request timeout exists to make a client try
+   * another member. It does not apply to a range read that has a deadline of its own.
+   */
   #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
     const { lanes, options } = this.admission;
     const isScan = this === lanes.lists || this === lanes.longLists;
@@ -271,7 +284,8 @@ class Lane {
     if (!this.#probe || running.amount === 0) {
       this.#probe = { position, inFlight: this.#inFlight, startedAt: now };
     }
-    // Finding the owner's node takes time, and makes no difference while the lane is almost empty.
+    // Count the weight per owner only if the lane is busy. Finding the owner's node takes time, and
+    // the count makes no difference while the lane is almost empty.
     const isCounted = this.#window < Infinity || running.amount + weight > this.capacity / 8;
     const node = isCounted ? running.at(owner.path) : running;
     node.add(weight);

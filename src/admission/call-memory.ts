@@ -54,7 +54,10 @@ export class CallMemory {
     this.connection.memory.add(bytes);
   }
 
-  /** Sets the memory that is charged for the request. May reject the call. */
+  /**
+   * Sets the memory that is charged for the request. If that exceeds the memory budget, the call
+   * may be rejected.
+   */
   hold(bytes: number): void {
     const more = bytes - this.#heldBytes;
     this.#heldBytes = bytes;
@@ -83,14 +86,16 @@ export class CallMemory {
     return revocable.call;
   }
 
-  /** Ends the waits of the handler, and ignores its further charges. */
+  /**
+   * Stops everything that the handler is waiting for, and ignores any charges that it makes later.
+   */
   end(): void {
     this.#isOver = true;
     this.#stopWaiting?.();
     this.#revocable?.revoke();
   }
 
-  /** Releases all charges. Call it once, when nothing keeps the call any more. */
+  /** Releases all charges. Call it once, when nothing keeps the call in memory any more. */
   release(): void {
     this.#isOver = true;
     this.connection.memory.add(-this.#chargedBytes);

@@ -13,7 +13,7 @@ export class Owner {
   }
 }
 
-/** The owner of what a member does for itself. */
+/** The owner of the work that a member does for itself, rather than for a client. */
 export const MEMBER = new Owner('', 'member', 0);
 
 /**
@@ -27,7 +27,10 @@ export class CallerTree {
   whole: this | null = null;
   name: unknown = null;
 
-  /** Finds or creates the node for a path such as `Owner.path`. It stays until it is removed. */
+  /**
+   * Finds or creates the node for a path such as `Owner.path`. The node stays in the tree until
+   * `remove` is called.
+   */
   at(path: readonly unknown[]): this {
     return path.reduce<this>((whole, name) => whole.parts.get(name) ?? whole.addPart(name), this);
   }
@@ -80,8 +83,8 @@ export class CallerTree {
   }
 
   /**
-   * Whether another user, another host of the same user, or another connection of the same host has
-   * more than twice the amount.
+   * Whether a rival of the caller at `path` has more than twice the caller's amount. A rival is
+   * another user, another host of the same user, or another connection of the same host.
    */
   hasLargerRival(path: readonly unknown[], level = 0): boolean {
     const own = this.parts.get(path[level]);

@@ -35,7 +35,7 @@ interface Place {
   connection: ServedConnection | null;
 }
 
-/** The connections of all users, of one, or of a host. */
+/** A group of connections: those of all users, of one user, or of one host. */
 class Group extends CallerTree {
   /** The oldest first, unless `longestIdle` has rotated them. */
   readonly places = new Set<Place>();
@@ -68,9 +68,12 @@ class Group extends CallerTree {
  * Limits the number of connections to several ports, so that no client can keep others out.
  *
  * At the limit, a new connection replaces an unauthenticated connection, or an idle connection of
- * the user with the most connections. If the slots for authenticated connections are full when it
- * authenticates, one connection must be closed. That is a connection of a user or host that has
- * more than twice as many, or an idle connection, or else the new connection itself.
+ * the user with the most connections. If the slots for authenticated connections are full when the
+ * new connection authenticates, one connection must be closed. It is taken from the user with the
+ * most connections if that user has more than twice as many as the new connection's user, and
+ * otherwise from the new connection's own user. An idle connection is preferred. If there is none,
+ * a busy connection is closed only if its user or host has more than twice as many, and otherwise
+ * the new connection itself is closed.
  */
 export class ConnectionBudget {
   open = 0;
@@ -119,8 +122,9 @@ export class ConnectionBudget {
   }
 
   /**
-   * Chooses a connection to close. Connections that have just arrived are the last choice, unless
-   * they take half of all slots. Otherwise clients that connect together would replace each other.
+   * Chooses a connection to close. Connections that have just arrived are the last choice, so that
+   * clients that connect at the same time do not replace each other. This protection ends when such
+   * connections take half of all slots.
    */
   #unused(): Place | undefined {
     const oldest = this.#unauthenticated.first;

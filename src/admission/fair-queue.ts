@@ -2,13 +2,13 @@ import { Fifo } from '../lib/fifo.js';
 import { CallerTree } from './callers.js';
 
 /**
- * The maximum number of rounds that a group can lose for one item, because a pause of the process
- * is not the group's fault.
+ * The maximum number of rounds that a group must skip to pay for one expensive item. It is limited
+ * because an item can look expensive merely because the process was paused.
  */
 const MAX_ROUNDS = 50;
 /**
- * Turns of unauthenticated clients cost more, because any user could also connect without
- * credentials.
+ * Turns of unauthenticated clients cost more. Otherwise any user could get a second full share by
+ * also connecting without credentials.
  */
 const UNAUTHENTICATED_COST = 4;
 
@@ -31,7 +31,7 @@ export class FairQueue<T> extends CallerTree {
 
   /**
    * @param path the groups of the item, such as `Owner.path`. All paths have the same length
-   * @param isNew false: the item has waited here before, so its groups do not count as new
+   * @param isNew false if the item has waited here before, so that its groups do not count as new
    */
   push(path: readonly unknown[], item: T, isNew = true, level = 0): void {
     this.amount++;
@@ -44,19 +44,22 @@ export class FairQueue<T> extends CallerTree {
     group.push(path, item, isNew, level + 1);
   }
 
-  /** The groups of the item keep their turn until `charge` has used it up. */
+  /**
+   * Removes and returns the next item. The item's groups keep their turn until the costs passed to
+   * `charge` add up to a whole turn.
+   */
   shift(): T | undefined {
     if (this.amount === 0) return undefined;
     this.amount--;
     return this.#items.length > 0 ? this.#items.shift() : this.#nextGroup().shift();
   }
 
-  /** The path must have an item. */
+  /** Returns the oldest item with this path. At least one such item must be queued. */
   oldest(path: readonly unknown[]): T {
     return this.at(path).#items.first as T;
   }
 
-  /** The path must have another item too. */
+  /** Removes the oldest item with this path. At least two such items must be queued. */
   removeOldest(path: readonly unknown[]): void {
     const group = this.at(path);
     group.add(-1);
@@ -70,7 +73,7 @@ export class FairQueue<T> extends CallerTree {
     return Math.min(this.amount, own * this.parts.size);
   }
 
-  /** Records what the last item of `shift` has cost. */
+  /** Records the cost, in turns, of the item that `shift` returned last. */
   charge(turns: number): void {
     for (let group = this.#current; group; group = group.#current) {
       const cost = group.name === null ? UNAUTHENTICATED_COST * turns : turns;

@@ -7,11 +7,11 @@ import { type Task, TurnScheduler, type WorkClass } from './turn-scheduler.js';
 
 const MIB = 1024 * 1024;
 
-/** The limit of a member with a large heap. */
+/** The size of the memory budget for a member with a large heap. */
 export const MAX_BUDGET_BYTES = 512 * MIB;
 /** Responses up to this size do not wait for the responses of other clients. */
 export const SMALL_RESPONSE_BYTES = 64 * 1024;
-/** What an open call and an open stream need besides their headers and messages. */
+/** The memory overhead of an open call and of an open stream, without headers and messages. */
 export const CALL_BYTES = 2048;
 export const STREAM_BYTES = 4096;
 
@@ -39,7 +39,10 @@ const UNREAD_PART = 1 / 16;
 /** The fraction of the budget that one connection may fill with input that waits to be read. */
 const READ_AHEAD_PART = 1 / 32;
 
-/** A client may pause for this time while others wait for the memory of its responses. */
+/**
+ * A client may stop reading for this long while other clients wait for the memory that its unread
+ * responses occupy.
+ */
 const READ_GRACE_MS = 3_000;
 /**
  * After the grace period, a client must read fast enough to consume its responses within this time.
@@ -90,8 +93,9 @@ interface Waiter {
  * Everything that the member holds for a connection is charged to its `ConnectionMemory`: open
  * calls, requests, watches, unread responses. A charge always succeeds. If it takes the budget
  * beyond its limit, a connection is evicted before the charge returns: the largest connection of
- * the largest host of the largest user. That connection loses requests that were not executed yet,
- * or else it is closed. So a user gets no more memory by opening more connections.
+ * the largest host of the largest user. Eviction rejects that connection's requests that were not
+ * executed yet, or closes the connection if it has none. So a user gets no more memory by opening
+ * more connections.
  *
  * A quarter of the limit is reserved for large responses, which wait for room before they are
  * built. A single response may exceed this reserve. While responses wait, the user with the most
@@ -99,12 +103,13 @@ interface Waiter {
  * limit, any client that reads nothing can be evicted.
  *
  * Unauthenticated clients share a quarter of the limit. Above that, one of them is evicted. They
- * are also evicted before any user, because any user could also connect without credentials.
+ * are also evicted before any user, because otherwise a user could get more memory by connecting
+ * without credentials.
  *
  * Invariant: the budget's totals are the sums over the open connections. When a charge returns, the
  * connections hold at most three quarters of the limit besides the reserve, and unauthenticated
- * connections hold at most one quarter. Only the charges that a connection makes during its
- * eviction return earlier.
+ * connections hold at most one quarter. The exception is a charge made during an eviction, which
+ * may return while these limits are still exceeded.
  */
 export class MemoryBudget {
   readonly limitBytes: number;
@@ -131,7 +136,10 @@ export class MemoryBudget {
    */
   #passed: Waiter[] | null = null;
   #needsSearch = false;
-  /** Alternates, so that a new waiter can overtake a backlog and no waiter starves. */
+  /**
+   * Whether the waiters that found no room go ahead of new waiters in the next search. It
+   * alternates, so that a new waiter can overtake a backlog and no waiter starves.
+   */
   #isBacklogFirst = false;
   #stopChecking: (() => void) | null = null;
   /** Clock reading (ms). */
@@ -231,7 +239,7 @@ export class MemoryBudget {
   }
 
   #enforce(charged: ConnectionMemory): void {
-    // A rejection is charged too, as a response.
+    // Prevent recursion: rejecting a request creates a response, whose charge leads back here.
     if (this.#isEnforcing) return;
     this.#isEnforcing = true;
     while (this.#isOverLimit) {
@@ -246,8 +254,9 @@ export class MemoryBudget {
   }
 
   /**
-   * The connection that was just charged is spared unless it is large. Otherwise many small
-   * connections could keep out every request that is larger than they are.
+   * Chooses the connection to evict. The connection that was just charged is spared unless it is
+   * large. Otherwise many small connections could keep out every request that is larger than they
+   * are.
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
@@ -276,7 +285,7 @@ export class MemoryBudget {
       return;
     }
     this.wake();
-    // While this process is stalled, no client can read.
+    // No client can read while this process is stalled, so that time does not count against them.
     const stalledMs = Math.max(0, now - this.#checkedAt - 2 * CHECK_INTERVAL_MS);
     this.#checkedAt = now;
     if (this.hasReserve) return;
@@ -417,14 +426,17 @@ export class ConnectionMemory {
     return this.heldBytes <= MAX_CONNECTION_PART * this.budget.limitBytes;
   }
 
-  /** Whether the connection may receive more input while `waitingBytes` are not read yet. */
+  /**
+   * Whether the connection may receive more input while `waitingBytes` of its earlier input are
+   * still waiting to be read.
+   */
   mayReadAhead(waitingBytes: number): boolean {
     const { held, limitBytes, unauthenticatedBytes } = this.budget;
     if (!this.isAuthenticated || waitingBytes > READ_AHEAD_PART * limitBytes) return false;
     return held.amount - unauthenticatedBytes <= MAX_GROWTH_PART * limitBytes;
   }
 
-  /** Whether a client with these unread bytes should get no more for now. */
+  /** Whether a client with this many unread bytes should get no more replies or events for now. */
   isSlow(unreadBytes: number): boolean {
     return unreadBytes > UNREAD_PART * this.budget.limitBytes;
   }
@@ -448,8 +460,9 @@ export class ConnectionMemory {
   }
 
   /**
-   * Charges a response that the client has not read yet. The response to a write cannot wait for
-   * room. If the reserve has no room, it is charged like a request.
+   * Charges a response that the client has not read yet. A large response normally counts against
+   * the reserve. The response to a write cannot wait for room there, so if the reserve is full, it
+   * is charged like a request.
    *
    * @param hadRoom `hasRoom` was true when the work on the response began
    */

@@ -24,12 +24,12 @@ export type WorkClass =
  */
 export type Task = () => boolean;
 
-/** The time that the running task has. */
+/** The time slice of the running task. */
 export interface Slice {
   readonly isOver: boolean;
 }
 
-/** For work that no scheduler interrupts. */
+/** A slice that never ends, for work that no scheduler interrupts. */
 export const ENDLESS: Slice = { isOver: false };
 
 class Lane {
@@ -38,8 +38,8 @@ class Lane {
   #untimed = 0;
 
   /**
-   * @param tasksPerReading of the tasks that run immediately, one in this many is timed and stands
-   *   for all
+   * @param tasksPerReading only one in this many immediately run tasks is timed, and the others are
+   *   assumed to take equally long
    */
   constructor(readonly tasksPerReading = 1) {}
 
@@ -59,8 +59,8 @@ class Lane {
  * run in the next turn. The waiting classes share that turn equally, and each class runs at least
  * one task. Within a class, owners take turns.
  *
- * Invariant: tasks of one class never run inside each other. While a task waits, a turn is open, so
- * the next one is scheduled.
+ * Invariant: tasks of one class never run inside each other. While a task waits, a turn is open,
+ * which guarantees that the next turn is scheduled.
  */
 export class TurnScheduler implements Slice {
   readonly #lanes: Readonly<Record<WorkClass, Lane>> = {
@@ -73,7 +73,10 @@ export class TurnScheduler implements Slice {
     input: new Lane(),
   };
   readonly #inOrder = Object.values(this.#lanes);
-  /** Clock readings (ms). Null: no turn is open, or no task runs. */
+  /**
+   * The clock readings (ms) at which the turn and the slice end. `#turnEnd` is null while no turn
+   * is open, and `#sliceEnd` while no task runs.
+   */
   #turnEnd: number | null = null;
   #sliceEnd: number | null = null;
   /**
@@ -123,7 +126,7 @@ export class TurnScheduler implements Slice {
     if (hasWorkLeft || this.#spentMs >= SLICE_MS) this.#openTurn(end);
   }
 
-  /** Like `run`, but never calls `task` before it returns. */
+  /** Like `run`, but always queues `task` instead of calling it synchronously. */
   defer(workClass: WorkClass, owner: Owner, task: Task): void {
     this.#openTurn(this.#sliceEnd ?? this.clock.now() + TURN_MS);
     this.#lanes[workClass].queue.push(owner.path, { owner, task });
@@ -163,8 +166,9 @@ export class TurnScheduler implements Slice {
   };
 
   /**
-   * Returns early when a task has work left. This keeps turns short during one large read, and puts
-   * its steps in different turns even on a simulated clock, which does not advance during a step.
+   * Runs the queued tasks of a lane until `end`, but returns early when a task has work left. This
+   * keeps turns short during one large read, and puts its steps in different turns even on a
+   * simulated clock, which does not advance during a step.
    */
   #runLane(lane: Lane, now: number, end: number): void {
     for (let next = lane.queue.shift(); next; next = now < end ? lane.queue.shift() : undefined) {

@@ -69,7 +69,7 @@ const STATUSES: Readonly<
   KV_AUTH_VERIFY_ONLY: unknown('auth: token signing attempted with verify-only key'),
   KV_AUTH_OLD_REVISION: invalidArgument(EtcdError.oldAuthRevision),
   KV_NO_SPACE: { code: Status.RESOURCE_EXHAUSTED, message: EtcdError.noSpace },
-  // The text of Go's gRPC, which fails to send such a response.
+  // This is the error text of Go's gRPC library when a response is too large to send.
   KV_REPLY_TOO_LARGE: {
     code: Status.RESOURCE_EXHAUSTED,
     message: 'grpc: trying to send message larger than max',
@@ -129,7 +129,10 @@ export const LEADER_TRANSFER_TIMEOUT = unknown(
   'etcdserver: request timed out, leader transfer took too long',
 );
 
-/** Go's names of the gRPC codes, for metrics and for clients that search for them in texts. */
+/**
+ * Go's names of the gRPC codes, for metrics and for clients that search error messages for these
+ * names.
+ */
 export const CODE_NAMES: readonly string[] = Object.entries(Status)
   .sort(([, a], [, b]) => a - b)
   .map(([name]) => (name === 'OK' ? name : pascalCase(name)));
@@ -166,7 +169,7 @@ export function toStatus(thrown: unknown, logger: Logger): CallStatus {
   return unknown(`unexpected error, see the log of this member: ${error.message}`);
 }
 
-/** A status with the prefix of most of etcd's texts. */
+/** Returns a status whose message has the prefix `etcdserver:`, like most of etcd's errors. */
 export function etcd(code: Status, text: string): CallStatus {
   return { code, message: `etcdserver: ${text}` };
 }

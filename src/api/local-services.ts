@@ -58,7 +58,10 @@ function findHandler<Handler>(handlers: ReadonlyMap<string, Handler>, path: stri
   throw new StatusError({ code: Status.UNIMPLEMENTED, message: `unknown method ${path}` });
 }
 
-/** An open call of LocalServices. Its caller cancels it at its deadline. */
+/**
+ * An open call of LocalServices. The caller is responsible for cancelling it when the deadline
+ * passes.
+ */
 export class LocalCall<Budget extends CallBudget = CallBudget> implements UnaryContext {
   readonly peerCommonName = null;
   readonly peerAddress = 'local';

@@ -9,12 +9,14 @@ import type { EtcdBackup } from './format/reader.js';
 /** The maximum number of other timelines in a name, because a file name has at most 255 bytes. */
 const MAX_NAMED_TIMELINES = 4;
 
-/** Replaces the member name in the file names that `snapshot save` generates. */
+/**
+ * The text that stands in place of the member name in file names that `snapshot save` generates.
+ */
 export const SAVED_BY_HAND = 'snapshot';
 
 /**
- * The information in a standard backup name. A name that an operator has chosen does not contain
- * it.
+ * The information that is encoded in a standard backup name. A file name that an operator has
+ * chosen freely does not carry this information.
  */
 export interface BackupName {
   /** The member that wrote it, or `SAVED_BY_HAND`. */
@@ -44,8 +46,9 @@ export function isBackupName(name: string): boolean {
 
 /**
  * Formats a name such as
- * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. Between the
- * time and the revision, release 0.2.0 accepts only the letters `a` to `f`, and `h`.
+ * `n1-20261128T101500Z-c8f2a18194e3a8c32-h5d1c07e2b9a4-a7e03b2c9d1f5-e977-r1234.db`. The parts
+ * between the time and the revision use only the letters `a` to `f`, and `h`, because release 0.2.0
+ * accepts no others there.
  */
 export function formatBackupName(name: BackupName): string {
   return [
@@ -90,7 +93,10 @@ const NAME = new RegExp(
     String.raw`(?:-e(\d{1,16}))?-r(\d{1,16})\.db(?:\.age)?$`,
 );
 
-/** @param location a name, path or URL. Returns null unless it has the standard format */
+/**
+ * Returns null unless the name has the standard format.
+ * @param location a name, path or URL
+ */
 export function parseBackupName(location: string): BackupName | null {
   const match = NAME.exec(lastSegment(location));
   if (match === null) return null;
@@ -181,7 +187,8 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
 /**
  * Returns the timelines that the next backup of this timeline lists as `after`:
  * - its parent,
- * - the timelines that claim to follow it, although it is still running, and
+ * - the timelines whose backups claim to follow this timeline, although this one is still running,
+ *   and
  * - the timelines in `past` that nothing else in the store follows.
  *
  * @param past the timelines that this one was created from or has replaced, parent first

@@ -23,7 +23,7 @@ import { backupChunks } from './format/writer.js';
 
 /**
  * Writes a backup of a stopped member. Works on a copy of the data next to `backup`, because
- * LevelDB deletes what it cannot read.
+ * opening a damaged LevelDB database deletes the parts that cannot be read.
  *
  * @param onProgress if it throws, nothing is saved
  * @returns the revision, and in `loss` why the backup may lack writes that the member had stored
@@ -52,7 +52,8 @@ export async function saveDirectory(
     } finally {
       await unlock();
     }
-    // A damaged marker must not prevent the backup. The timeline is in the key space.
+    // A damaged `member.meta` must not prevent the backup. The backup can do without that file,
+    // because the timeline is recorded in the key space.
     const marker = await storedIdentity(dataDir).catch(() => null);
     const name =
       log instanceof LogRemains ? kvDatabase(log.state.generation) : await onlyKvDatabase(copy);
@@ -114,8 +115,8 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
     const isLost =
       thrown instanceof DamageError || ['ENOENT', 'EIO'].includes(errorCode(thrown) ?? '');
     if (!isLost) throw thrown;
-    // This covers both Raft databases, because the name of the second begins with the name of the
-    // first.
+    // Make the message name the original instead of the copy. One replacement covers both Raft
+    // databases, because the name of the second begins with the name of the first.
     return asError(thrown).message.replaceAll(
       copy.describeLocation(FIRST_RAFT_DATABASE),
       original.describeLocation(FIRST_RAFT_DATABASE),

@@ -182,7 +182,7 @@ export class ScheduledBackups {
     }
   }
 
-  /** The member state whose change can make a backup due early. */
+  /** A summary of the member's state. When it changes, a backup may become due early. */
   #state(): string {
     return [this.#timelineId, this.member.isLeader, this.member.auth.view.isEnabled].join();
   }
@@ -246,9 +246,9 @@ export class ScheduledBackups {
   }
 
   /**
-   * Estimates when a backup began, on this member's clock. A new backup must have appeared since
-   * the last listing, so the time in its name only places it within that period. At the first
-   * listing, a backup whose time is in the future counts as infinitely old.
+   * Estimates when a backup began, on this member's clock. A backup that is new in the listing must
+   * have appeared since the previous listing, so the time in its name is clamped to that period. At
+   * the first listing, a backup whose time is in the future counts as infinitely old.
    */
   #estimateStart({ name, time }: ScheduledBackup, now: number): number {
     if (name === this.#written?.name) return this.#written.begunAt;
@@ -295,8 +295,9 @@ export class ScheduledBackups {
 
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    // Uses the time of the listing, as for a backup that another member begins at this moment, so
-    // that both members see the same order.
+    // Use the time of the listing as the start time. If another member begins a backup at this
+    // moment, it is dated in the same way here, so both members see the two backups in the same
+    // order.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();
@@ -335,12 +336,14 @@ export class ScheduledBackups {
   }
 
   /**
-   * A member without a leader may have old data or none, and its backups would replace good ones.
-   * The same applies to a member whose data differ from the other members' data.
+   * Rejects unless this member's data are current. A member without a leader may have old data or
+   * none, and its backups would replace good ones. The same applies to a member whose data differ
+   * from the other members' data.
    */
   async #requireCurrentData(): Promise<void> {
     await new Promise<void>((resolve, reject) => {
-      // Stopping does not wait for the read to time out.
+      // Reject as soon as the schedule stops, so that stopping does not wait for the read to time
+      // out.
       const forget = onAbort(this.#stopping.signal, () =>
         reject(new Error('the member is stopping')),
       );

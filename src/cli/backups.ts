@@ -65,7 +65,8 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
         `choose a file from \`raftkv snapshot list ${location}\``,
     );
   }
-  // For a local folder the size is not needed, and we may lack permission to list it.
+  // For a local file, skip the listing: the file's size is not needed, and we may lack permission
+  // to list its folder.
   if (!parseS3Url(location)) return { name, sizeBytes: 0, isNamed: true };
   const found = (await listFiles(store)).find((file) => file.name === name);
   if (found) return { ...found, isNamed: true };
@@ -95,7 +96,10 @@ export async function withLocalFile<T>(
   });
 }
 
-/** The path is in a new folder that only this user can read, because the file is not encrypted. */
+/**
+ * Runs `use` with the path for a temporary file. The path is in a new folder that only this user
+ * can read, because the file is not encrypted.
+ */
 export async function withTemporaryFile<T>(
   name: string,
   use: (path: string, remove: () => void) => Promise<T>,

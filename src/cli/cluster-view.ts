@@ -1,4 +1,7 @@
-/* Asks a cluster for its members and its verdict, for `status`, `doctor` and `member replace`. */
+/*
+ * Asks a cluster for its members and for a verdict on its health, for `status`,
+ * `doctor` and `member replace`.
+ */
 import { text as readText } from 'node:stream/consumers';
 import type { Client } from '../client/client.js';
 import { ClientError, hasReason } from '../client/errors.js';
@@ -21,11 +24,13 @@ import { askEach, hasCode, onlyAt, send, withClient } from './connect.js';
 import { ExitCode, Failure } from './failure.js';
 
 export interface MemberView extends DescribedMember {
-  /** Its first client URL. Empty when it has not started yet, or serves no clients. */
+  /**
+   * The member's first client URL. Empty if the member has not started yet, or serves no clients.
+   */
   readonly endpoint: string;
   /** Whether the member responds to its peers, or at least to this command. */
   readonly isRunning: boolean;
-  /** Why it has no status. */
+  /** Why the member's status is missing. */
   readonly error: string;
 }
 
@@ -49,7 +54,8 @@ export async function viewCluster(globals: Globals) {
   );
   const ours = answers.filter(({ answer }) => answer.header.clusterId === first.clusterId);
 
-  // The member that was asked may be the one that is cut off.
+  // If the member that we asked reports no leader, it may itself be cut off from the others. In
+  // that case, ask a member that has a leader instead.
   const withLeader =
     first.verdict.state === 'leaderless' && ours.find(({ answer }) => answer.leader !== 0n);
   const described = withLeader
@@ -72,7 +78,8 @@ export async function viewCluster(globals: Globals) {
       return { ...member, endpoint, isRunning: true, error };
     }
     const failure = failures.find((one) => one.endpoint === endpoint)?.error.message;
-    // For example a member that was started with an empty data directory.
+    // The endpoint may be served by a member of another cluster, for example if the member was
+    // restarted with an empty data directory.
     const isForeign = answers.some((one) => one.endpoint === endpoint && !ours.includes(one));
     const reason = isForeign ? 'a member of another cluster answers' : (failure ?? error);
     return { ...member, endpoint, isRunning: false, error: reason };
@@ -80,7 +87,7 @@ export async function viewCluster(globals: Globals) {
   return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
-/** @param asked the options with the endpoints of which one describes the cluster */
+/** @param asked the options for the request. One of their endpoints is asked about the cluster */
 function describeCluster(asked: Globals, globals: Globals) {
   return withClient(asked, async (client) => {
     const { clusterId, memberId } = (await client.call(MaintenanceService.Status, {})).header;
@@ -90,14 +97,16 @@ function describeCluster(asked: Globals, globals: Globals) {
         if (!(thrown instanceof ClientError)) throw thrown;
         return askEachMember(client, globals);
       });
-    // Members of 0.3.0 and of etcd send no verdict, so the same rules run here.
+    // Members of release 0.3.0 and of etcd send no verdict, so compute it here by the same rules.
     const verdict = response.verdict ?? judge(response.members, response.wantedVoters);
     return { ...response, clusterId, memberId, verdict: verdict as Verdict };
   });
 }
 
 /**
- * The fallback for etcd, and for a member whose peer timeout is longer than this command's timeout.
+ * Asks each member directly for its status. This is the fallback if the `Members` call fails: etcd
+ * lacks that method, and a raftkv member may wait longer for its peers than this command waits for
+ * the member.
  */
 async function askEachMember(client: Client, globals: Globals): Promise<MembersResponse> {
   const listed = await client.call(ClusterService.MemberList, {}, { requireLeader: false });
@@ -121,7 +130,10 @@ async function askEachMember(client: Client, globals: Globals): Promise<MembersR
   return MembersResponse.decode(MembersResponse.encode({ members }));
 }
 
-/** Asks each endpoint for its status. The error of a replica that is waiting to join says why. */
+/**
+ * Asks each endpoint for its status. For a replica that is waiting to join, the error says why it
+ * is waiting.
+ */
 export function askForStatus(
   globals: Globals,
   endpoints = globals.endpoints,
@@ -142,7 +154,10 @@ export function askForStatus(
 /** The process at an endpoint is not a member yet. The message says why. */
 export class WaitingError extends Failure {}
 
-/** Whether a call failed in the way that calls to a replica that is waiting to join do. */
+/**
+ * Whether a call failed because the port does not serve gRPC. That is the case for a replica that
+ * is waiting to join.
+ */
 function lacksGrpc(thrown: unknown): boolean {
   return asError(thrown).message.includes('this port does not serve gRPC');
 }
@@ -191,7 +206,7 @@ async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promi
   );
 }
 
-/** Returns no names if the call fails, as it does on etcd. */
+/** Asks which voters are missing. Returns no names if the call fails, as it always does on etcd. */
 export function missingVoters(client: Client): Promise<MissingVotersResponse> {
   return client.call(ClusterStatusService.MissingVoters, {}).catch((thrown: unknown) => {
     if (thrown instanceof ClientError) return { names: [], hasLeader: false };

@@ -35,7 +35,8 @@ export async function withClient<T>(
 
 async function createClient(globals: Globals): Promise<ClusterClient> {
   const { endpoints, embeddedDir, tls, auth, dialTimeoutMs, commandTimeoutMs } = globals;
-  // An embedded command may also call the client URLs of other members, so check the endpoints.
+  // A command that uses an embedded member may also call the client URLs of other members. Use the
+  // local client only if the endpoint is the embedded member's directory.
   if (embeddedDir !== null && endpoints.includes(embeddedDir)) {
     const { localClient } = await import('../embed/local-client.js');
     return localClient(embeddedDir, { dialTimeoutMs, commandTimeoutMs });
@@ -143,10 +144,10 @@ export function request<
 }
 
 /**
- * Prints a response in the selected format. Returns like `writeOut`.
+ * Prints a response in the selected format. Returns false if stdout is closed.
  *
  * @param simple the output for -w simple and -w table. A line feed is appended if it is a string
- * @param json replaces the response with -w json
+ * @param json the output for -w json, instead of the response
  */
 export function writeResponse<Response extends object>(
   { format, hex }: Globals,
@@ -157,7 +158,7 @@ export function writeResponse<Response extends object>(
 ): Promise<boolean> {
   if (format === 'fields') return writeOut(fieldLines(type, response, hex));
   if (format !== 'json') return writeOut(typeof simple === 'string' ? [simple, '\n'] : simple);
-  // As in etcdctl, --hex applies only to the JSON of the member commands.
+  // As in etcdctl, --hex changes the JSON output only for the `member` commands.
   const hasHexIds = hex && type.name.startsWith('etcdserverpb.Member');
   return writeOut(jsonLine(json ?? plainMessage(type, response, hasHexIds)));
 }

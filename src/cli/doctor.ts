@@ -232,7 +232,7 @@ async function checkPorts(config: ServerConfig): Promise<Finding[]> {
 
 /**
  * Checks the connections to the addresses in --join, or else to the other members. The options may
- * still list members that were removed, which must not be started again.
+ * still list removed members, so the advice warns against starting such a member again.
  *
  * @param members the current members, if the cluster has answered
  */
@@ -290,14 +290,15 @@ interface ClusterCheck {
 /**
  * Checks members, versions, alarms and clocks.
  *
- * @param unavailable makes the finding if no member answers
+ * @param unavailable creates the finding to report if no member answers
  */
 async function checkCluster(globals: Globals, unavailable = error): Promise<ClusterCheck> {
   try {
     const { members, verdict } = await viewCluster(globals);
     const findings = [verdict.summary, ...verdict.findings].map((one) => {
       const { severity, subject, memberIds, message, remedy } = one;
-      // Adds why this command got no response from a member either.
+      // For a finding about a member, append the error that this command got when it asked that
+      // member.
       const reason = subject === 'member' && members.find(({ id }) => id === memberIds[0])?.error;
       const level = severity === 'ok' || severity === 'warning' ? severity : 'error';
       return finding(level)(subject, reason ? `${message}: ${reason}` : message, remedy);
@@ -316,13 +317,16 @@ async function checkCluster(globals: Globals, unavailable = error): Promise<Clus
   }
 }
 
-/** Clients that take their endpoints from the member list need these URLs. */
+/**
+ * Checks that the members are reachable at their advertised client URLs. Clients that take their
+ * endpoints from the member list depend on these URLs.
+ */
 async function checkClientUrls(views: readonly MemberView[], globals: Globals): Promise<Finding[]> {
   const urls = views.map(({ endpoint }) => endpoint);
   const { answers, failures } = await askForStatus(globals, urls);
   const absent = views.filter(({ id, endpoint }) => {
     const failure = failures.find((one) => one.endpoint === endpoint);
-    // A member that demands a login has still responded.
+    // A member that rejects the call for lack of a login is reachable, so it is not reported.
     if (failure) return !isRejection(failure.error);
     return answers.find((one) => one.endpoint === endpoint)?.answer.header.memberId !== id;
   });

@@ -4,7 +4,10 @@ import { badArguments } from './failure.js';
 import { type Flags, readFlags, toggle, value } from './flags.js';
 import type { CommandLine } from './parse.js';
 
-/** They have no environment variables, because RAFTKV_DATA_DIR configures `raftkv server`. */
+/**
+ * These flags cannot be set by environment variables, because RAFTKV_DATA_DIR already configures
+ * `raftkv server`.
+ */
 export const embeddedFlags = {
   embedded: toggle('use the member embedded in a local application, with all permissions'),
   'data-dir': value(
@@ -13,9 +16,15 @@ export const embeddedFlags = {
   ),
 } satisfies Flags;
 
-/** These flags would select another member, or wrongly suggest that a user's permissions apply. */
+/**
+ * The flags that cannot be combined with an embedded member. They would select another member, or
+ * wrongly suggest that a user's permissions apply.
+ */
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
-/** Other commands with a --data-dir of their own, such as `dev`, do not call a member. */
+/**
+ * The commands that have a --data-dir of their own and also call a member. The other commands with
+ * their own --data-dir, such as `dev`, are not clients.
+ */
 const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
 
 const localMembers = () => import('../embed/local-client.js');

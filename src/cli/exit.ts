@@ -9,8 +9,9 @@ import { devNull } from 'node:os';
 const EXIT_TIMEOUT_MS = 5_000;
 
 /**
- * An exit handler of koffi syncs standard output and error, and deadlocks if that fails. To avoid
- * that, this function replaces them with the null device first, if they are files.
+ * The FFI library koffi has an exit handler that syncs stdout and stderr, and deadlocks if the sync
+ * fails. To avoid that, this function replaces both with the null device at exit, if they are
+ * files.
  */
 export function releaseOutputFilesAtExit(): void {
   // koffi is loaded only on Linux.
@@ -22,19 +23,21 @@ export function releaseOutputFilesAtExit(): void {
       } catch {
         // The descriptor is closed even if the disk reports an error.
       }
-      // The system assigns the lowest free descriptor.
+      // The system assigns the lowest free descriptor, which is the one that was just closed.
       openSync(devNull, 'w');
     });
   }
 }
 
 /**
- * Starts a process that kills this one unless it exits soon. On exit, Node.js waits for its thread
- * pool, where a write may hang, and it runs no timers in the meantime. Logging may block too.
+ * Starts a watchdog process that kills this process unless this process exits soon. A timer would
+ * not work: on exit, Node.js waits for its thread pool, where a write may hang, and runs no timers
+ * in the meantime. Logging may block too.
  */
 export function startExitWatchdog(): void {
-  // `cat` ends when this process does. A shell is used because the watchdog inherits the open files
-  // of LevelDB, and should release them within milliseconds. Without `timeout` it does nothing.
+  // `cat` reads a pipe from this process, so it ends when this process does. The watchdog is a
+  // shell script because it inherits the open files of LevelDB, and should release them within
+  // milliseconds. If the `timeout` command is not installed, the watchdog does nothing.
   const script =
     `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
     `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;
@@ -43,6 +46,6 @@ export function startExitWatchdog(): void {
       .on('error', () => undefined)
       .unref();
   } catch {
-    // If it cannot start a process, the member still tries to exit.
+    // If the watchdog cannot be started, the member still tries to exit.
   }
 }

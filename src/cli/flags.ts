@@ -16,11 +16,13 @@ export interface Flag<Value = unknown> {
   readonly default?: string | boolean;
   /** The letter of the short form. */
   readonly alias?: string;
-  /** For help and completion. `read` checks the value. */
+  /**
+   * The allowed values, used only for help and completion. It is up to `read` to check the value.
+   */
   readonly choices?: readonly string[];
   /**
-   * Converts the flag's text to its value. If the flag is not given, it receives the default, or
-   * else `false` or an empty string.
+   * Converts the flag's text to its value. If the flag is not given, this function receives the
+   * default or, without a default, `false` or an empty string.
    * @param name such as `--rev`
    * @throws Failure, ConfigError
    */

@@ -60,7 +60,8 @@ type GlobalValues = Values<typeof globalFlags>;
 
 /**
  * Reads each global flag from the command line, the environment or its default, in that order.
- * @param isForServer --discovery-srv and its variable belong to `raftkv server`
+ * @param isForServer true if --discovery-srv and its environment variable configure
+ *   `raftkv server`, and so must not select the endpoints
  * @param embeddedDir replaces the endpoints, the certificates and the user
  * @throws Failure
  */
@@ -124,7 +125,7 @@ export async function discoverEndpoints(
 ): Promise<string[]> {
   const { 'discovery-srv': domain, 'discovery-srv-name': suffix } = flags;
   const { urls, failures } = await lookUpService(resolver, 'etcd-client', suffix, domain);
-  // One of the two services, with or without TLS, is enough.
+  // There are two SRV lookups, one for TLS and one without. Fail only if both have failed.
   if (failures.length > 1) throw commandError(`dns lookup errors: ${failures.join(' and ')}`);
   return urls.flatMap(({ url, isSecure }) => {
     if (isSecure || flags['insecure-discovery']) return url;

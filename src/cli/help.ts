@@ -14,8 +14,8 @@ const GLOBAL_FLAGS_HINT = 'raftkv --help shows the global flags.';
 const SHELLS = ['bash', 'zsh', 'fish'];
 
 /**
- * For `raftkv --help`, `raftkv get --help`, `raftkv help get`, `raftkv completion bash`, and what
- * completion scripts call.
+ * Handles `raftkv --help`, `raftkv get --help`, `raftkv help get`, `raftkv completion bash`, and
+ * the calls that completion scripts make.
  */
 export async function showHelp(argv: readonly string[]): Promise<void> {
   if (/completion/.test(argv[0] ?? '')) await complete(argv);

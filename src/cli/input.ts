@@ -55,8 +55,8 @@ export async function readNewPassword(user: string): Promise<string> {
 /** Parses `--user` and `--password`. Prompts for a missing password. Undefined without a user. */
 export async function readLogin(user: string, password: string): Promise<Login | undefined> {
   if (user === '') return undefined;
-  // In the Helm chart, the variable holds the content of `--initial-root-password-file`, which may
-  // end with a newline.
+  // Strip a trailing newline. In the Helm chart, the password comes from an environment variable
+  // with the content of `--initial-root-password-file`, which may end with one.
   if (password !== '') return { username: user, password: password.replace(/\r?\n$/, '') };
   const { name, password: given } = splitUser(user);
   return { username: name, password: given ?? (await readPassword('Password: ')) };

@@ -38,8 +38,8 @@ export function ownEndpoint(config: ServerConfig): string {
 }
 
 /**
- * The certificates with which the member would call `endpoint` itself. Null without TLS, and if a
- * file is unreadable, which `checkKeyFiles` reports.
+ * The certificates with which the member would call `endpoint` itself. Returns null without TLS.
+ * Also returns null if a file is unreadable, because `checkKeyFiles` reports that.
  */
 export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions | null {
   const { cert, clientCert, clientKey, ca, isAuto } = config.clientTls;
@@ -101,8 +101,8 @@ export const error = finding('error');
 /** How long a store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
 /**
- * The smallest content that is accepted as a backup. In a backup, the hash follows a multiple of
- * this many bytes.
+ * The size of the test file's content. It is the smallest that is accepted as a backup, because the
+ * content before a backup's hash must be a multiple of this size.
  */
 const PROBE_BYTES = 512;
 

@@ -57,8 +57,8 @@ const MARK = '\uDC00';
  */
 export function parseCommandLine(words: readonly string[], syntax: Syntax): CommandLine {
   const { maxOwnArgs = words.length } = syntax;
-  // yargs can only stop at the first argument, so we parse one more word at a time until there are
-  // enough arguments.
+  // Flags must not be parsed after `maxOwnArgs` arguments, but yargs can stop only at the first
+  // argument. So we parse one more word at a time until there are that many arguments.
   for (let count = maxOwnArgs; count < words.length; count++) {
     const line = parseWords(words.slice(0, count), syntax);
     if (line?.args.length === maxOwnArgs) {
@@ -73,7 +73,8 @@ export function parseCommandLine(words: readonly string[], syntax: Syntax): Comm
 /** Returns null if the last word is a flag that lacks its value. */
 function parseWords(words: readonly string[], syntax: Syntax): CommandLine | null {
   const { flags, server } = syntax;
-  // Every flag takes one value. The server also has former names, which no table lists.
+  // Tell yargs that every flag takes one value. The names are also taken from the words themselves,
+  // because the server accepts former names of flags that no table lists.
   const names = [...Object.keys(flags), ...words.map(nameIn)];
   const aliases = Object.entries(flags).map(([name, { alias = [] }]) => [name, alias] as const);
   const { argv, error } = parser.detailed(

@@ -88,7 +88,7 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
     const { openLogger } = await import('./logging.js');
     const loaded = { config, warnings: [...warnings, ...exposed] };
     const logger = openLogger(config);
-    // A pipe can be read only once.
+    // Reload the configuration only from a regular file, because a pipe can be read only once.
     const file = config.selfManagement && gathered.configFile;
     const reload =
       file && statSync(readablePath(file)).isFile()
@@ -152,8 +152,8 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // Called again after each rejoin, because the first member of this process may never become
-  // ready.
+  // This is called again after each rejoin, because the process then runs a new member, and its
+  // first member may never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -235,8 +235,8 @@ function systemdNotifier(logger: Logger): () => void {
 }
 
 /**
- * See docs/decisions/0014. Called after the start, because V8 ignores the compile cache once a flag
- * has changed.
+ * Sets V8's garbage collection flags (see docs/decisions/0014). Called after the member has
+ * started, because V8 ignores the compile cache once a flag has changed.
  */
 function tuneGarbageCollector(): void {
   // If a collection finds many requests in flight, V8 would treat their objects as long-lived, and
@@ -285,20 +285,21 @@ function tuneMalloc(): void {
     mallopt(M_MMAP_THRESHOLD, MAX_KEPT_BLOCK_BYTES);
     mallopt(M_TRIM_THRESHOLD, MAX_KEPT_END_BYTES);
   } catch {
-    // Without koffi the member needs more memory. Other C libraries have no such setting.
+    // Ignore the failure. Without koffi the member just needs more memory, and C libraries other
+    // than glibc do not have these settings.
   }
 }
 
 /** V8 grows a semi-space by doubling it, so this threshold stops the growth at 8 MiB. */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
-/** If collections are further apart, a larger young generation saves no time. */
+/** If garbage collections are more than this far apart, a larger young generation saves no time. */
 const IDLE_COLLECTION_MS = 2_000;
 
 /**
  * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. Below
- * that size the space grows only while the member is busy, because V8 would otherwise double it for
- * the objects created during startup. On Node.js 20 the limit costs too much speed. See
- * docs/decisions/0014.
+ * that size, the semi-space is allowed to grow only while the member is busy, because V8 would
+ * otherwise double it for the objects created during startup. On Node.js 20 this function does
+ * nothing, because the limit would cost too much speed there. See docs/decisions/0014.
  *
  * @returns a function to call when the member has started
  */

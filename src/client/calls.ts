@@ -28,8 +28,8 @@ const BACKOFF = { firstMs: 25, maxMs: 200 };
 const MAX_RETRY_BUDGET = 10;
 const RETRIES_PER_SUCCESS = 0.1;
 /**
- * The fraction of the remaining time for the first attempt, if another member can answer too. Later
- * attempts get more.
+ * The fraction of the call's remaining time that the first attempt may use, if the call can be
+ * retried at another member. Later attempts get a larger fraction.
  */
 const FIRST_ATTEMPT_PART = 1 / 3;
 const MIN_ATTEMPT_MS = 200;
@@ -136,7 +136,7 @@ export class Calls {
    * Opens a stream to the next endpoint, and sends `first`. Resolves when the server ends it with
    * status OK. Rejects with ClientError, or with the error that `onMessage` throws.
    *
-   * @param onOpen receives the stream. Default: half-closes it
+   * @param onOpen receives the stream. By default, the stream is half-closed
    */
   stream(
     route: Route,

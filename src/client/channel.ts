@@ -35,15 +35,16 @@ export interface ChannelStream {
 export interface ChannelStreamListener {
   onMessage(message: Buffer): void;
   /**
-   * `null`: the server ended the stream with status OK. Called at most once, and never after
-   * cancel().
+   * `error` is null if the server ended the stream with status OK. Called at most once, and never
+   * after cancel().
    */
   onEnd(error: ChannelError | null): void;
 }
 
 /**
- * A connection to one member: gRPC over the network, or frames to the member of an embedded node.
- * Both use the encoded protobuf messages of etcd's API, so the same client works with both.
+ * A connection to one member: gRPC over the network, or a local protocol to the member of an
+ * embedded node. Both use the encoded protobuf messages of etcd's API, so the same client works
+ * with both.
  */
 export interface Channel {
   /** The name of the endpoint in errors. */

@@ -82,14 +82,18 @@ export abstract class Client {
   }
 
   /**
-   * Creates a lease, which expires unless it is renewed. The server raises a TTL below its minimum.
+   * Creates a lease, which expires unless it is renewed. If the TTL is below the server's minimum,
+   * the server uses the minimum instead.
    * @param ID default: the server selects one
    */
   leaseGrant(ttlSeconds: number, ID = 0n, call?: CallOptions): Promise<Answer<LeaseGrantResponse>> {
     return this.call(LeaseService.LeaseGrant, { TTL: ttlSeconds, ID }, call);
   }
 
-  /** Deletes a lease and its keys. Rejects with the reason `LEASE_NOT_FOUND`. */
+  /**
+   * Deletes a lease and its keys. Rejects with the reason `LEASE_NOT_FOUND` if the lease does not
+   * exist.
+   */
   leaseRevoke(ID: bigint, call?: CallOptions): Promise<Answer<LeaseRevokeResponse>> {
     return this.call(LeaseService.LeaseRevoke, { ID }, call);
   }

@@ -109,8 +109,8 @@ export class ClusterClient extends Client {
 
   /**
    * Calls a method with a stream of responses, such as `MaintenanceService.Snapshot`. `onResponse`
-   * must process them synchronously, because there is no flow control. Default: no timeout. Rejects
-   * with ClientError, or with the error of `onResponse`.
+   * must process them synchronously, because there is no flow control. By default the call has no
+   * timeout. Rejects with ClientError, or with the error of `onResponse`.
    */
   async receive<Request, Response>(
     method: Method<Request, Response>,

@@ -49,8 +49,8 @@ export class ClientError extends RaftkvError {
   /** The call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
   /**
-   * The write may have been applied despite the error. Unless it is `retryable`, read before
-   * you write again.
+   * The write may have been applied despite the error. Unless the error is `retryable`, read the
+   * key to find out before you repeat the write.
    */
   readonly maybeApplied: boolean;
   /** The gRPC status code, if there was one. */
@@ -111,7 +111,10 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
  */
 const STREAM_REFUSED = 'Stream refused by server';
 
-/** Errors that prove that a write was not executed, although their status does not. */
+/**
+ * The error messages that prove that a write was not executed, although their status code alone
+ * would leave that open.
+ */
 const NOT_APPLIED = [
   EtcdError.noLeader,
   EtcdError.notForLearners,
@@ -192,7 +195,7 @@ function classify(status: number, text: string): ClientErrorCode {
     case Status.UNKNOWN:
       // etcd's Lock and Election services return an exceeded deadline with this status.
       if (text === 'context deadline exceeded') return 'CLIENT_TIMEOUT';
-      // A renewal at a member that has just lost its leader.
+      // etcd sends this text if a lease renewal reaches a member that has just lost its leader.
       if (text === 'not a primary lessor') return 'CLIENT_UNAVAILABLE';
       return REJECTIONS.has(text) ? 'CLIENT_REJECTED' : 'CLIENT_FAILED';
     case Status.INTERNAL:

@@ -27,9 +27,9 @@ const CONNECTION_ERROR_MS = 2_000;
 const LOOKUP_POLL_MS = 250;
 
 const CHANNEL_OPTIONS: grpc.ClientOptions = {
-  // The server limits the size of responses.
+  // No limit here, because the server already limits the size of responses.
   'grpc.max_receive_message_length': -1,
-  // calls.ts decides which calls can be repeated.
+  // Disable gRPC's own retries, because calls.ts decides which calls can be repeated.
   'grpc.enable_retries': 0,
   'grpc.enable_http_proxy': 0,
   'grpc.initial_reconnect_backoff_ms': 100,
@@ -137,7 +137,7 @@ export class GrpcChannel implements Channel {
     active.on('data', (message: Buffer) => {
       if (!isOver) listener.onMessage(message);
     });
-    // The status event reports errors too.
+    // Ignore the error event, because the status event reports the same errors.
     active.on('error', () => undefined);
     active.on('status', ({ code, details }: grpc.StatusObject) => {
       release();
@@ -191,8 +191,8 @@ export class GrpcChannel implements Channel {
 const CANCELLED = new ChannelError(Status.CANCELLED, 'the call was cancelled before it was sent');
 
 /**
- * grpc-js sends a call some microtasks after its creation, even if it was cancelled before. So this
- * cancels it twice.
+ * Cancels a call now and again a little later. grpc-js sends a call a few microtasks after its
+ * creation, even if the call was cancelled in between.
  */
 function cancelTwice(call: grpc.Call): void {
   call.cancel();
@@ -210,7 +210,8 @@ function createMetadata(call: ChannelCall): grpc.Metadata {
  * Parses `host:port`, with or without `http://` or `https://` in front.
  *
  * @returns the `target` in gRPC's syntax, the `host` without brackets, and whether the scheme
- *   selects TLS. `isSecure` is null without a scheme, and TLS is then used if it has options
+ *   selects TLS. `isSecure` is null without a scheme, in which case TLS is used if the client has
+ *   TLS options
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
 function parseEndpoint(endpoint: string) {

@@ -19,7 +19,7 @@ export function toGrpcTarget(address: string): string {
 type Result = Parameters<experimental.ResolverListener>[0];
 
 class NameResolver implements experimental.Resolver {
-  /** Exists during a lookup and the interval after it. */
+  /** Set during a lookup and during the minimum interval that follows it. Null otherwise. */
   #running: AbortController | null = null;
   #isWantedAgain = false;
 

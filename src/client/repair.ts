@@ -4,9 +4,12 @@ import { type RepairResponse, RepairService } from '../rpc/generated/raftkv.stat
 import type { Client } from './client.js';
 import { ClientError } from './errors.js';
 
-/** The member waits for its peers for an election timeout, which can be long. */
+/**
+ * This timeout is long because the member waits up to one election timeout for its peers, and the
+ * election timeout may be configured high.
+ */
 const PLAN_TIMEOUT_MS = 60_000;
-/** The member reads all its data twice. */
+/** This timeout is long because the member reads all its data twice during the repair. */
 const RESTART_TIMEOUT_MS = 300_000;
 const POLL_MS = 50;
 
@@ -25,8 +28,8 @@ export function planRepair(client: Client, login: RepairLogin): Promise<RepairRe
 }
 
 /**
- * Repairs the cluster with the member of `plan`, which checks again that the majority is lost.
- * Resolves to the member's state once it runs in the new cluster.
+ * Repairs the cluster from the data of the member that answered `planRepair`. That member checks
+ * again that the majority is lost. Resolves to the member's state once it runs in the new cluster.
  */
 export async function executeRepair(
   client: Client,

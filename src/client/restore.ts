@@ -9,12 +9,15 @@ import type { Input } from '../rpc/message.js';
 import type { Client } from './client.js';
 import { ignoreReason } from './errors.js';
 
-/** A multiple of the block size in src/kv/restore.ts, and within every member's receive limit. */
+/**
+ * The size of one uploaded part. It is a multiple of the block size in src/kv/restore.ts, and
+ * within every member's receive limit.
+ */
 export const PART_BYTES = 256 * 1024;
 /** The lease renewal interval, a fraction of the TTL in src/kv/restore.ts. */
 const RENEWAL_MS = 5_000;
 const STEP_TIMEOUT_MS = 60_000;
-/** The members read the backup three times. */
+/** This timeout is long because the members read the backup three times in the last step. */
 const FINISH_TIMEOUT_MS = 1_800_000;
 const CANCEL_TIMEOUT_MS = 5_000;
 
@@ -30,7 +33,7 @@ export interface ClusterRestore {
   readonly read: (offset: number) => Promise<Buffer>;
   /** Saves the current state. The cluster already refuses writes when this is called. */
   readonly save: () => Promise<void>;
-  /** Called before the last step. An error before it means that nothing was restored. */
+  /** Called before the last step. An error before this call means that nothing was restored. */
   readonly onFinishing: () => void;
   readonly clock: Clock;
   /** Cancels the restore, unless the last step has reached the cluster. */
@@ -63,13 +66,14 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    // Since BEGIN, only the restore could change whether calls need a user.
+    // USER_EMPTY means that the restore succeeded and enabled authentication, because nothing else
+    // can have enabled it since the step BEGIN.
     const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
       ignoreReason('USER_EMPTY'),
     );
     return response?.revision ?? null;
   } catch (thrown) {
-    // If this fails too, the lease expires.
+    // If cancelling fails too, the restore is cancelled when its lease expires.
     await send({ step: Step.CANCEL }, CANCEL_TIMEOUT_MS).catch(() => undefined);
     throw thrown;
   } finally {

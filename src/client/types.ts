@@ -27,8 +27,8 @@ export interface CallOptions {
   /** Timeout of the whole call, in milliseconds. It includes connecting and repeated attempts. */
   readonly timeoutMs?: number | undefined;
   /**
-   * Repeats the call until its timeout while no endpoint can be connected. Default: it fails at
-   * once.
+   * Repeats the call until its timeout while no endpoint can be connected. By default, the call
+   * fails at once in that case.
    */
   readonly waitForReady?: boolean;
   /**
@@ -37,8 +37,8 @@ export interface CallOptions {
    */
   readonly isIdempotent?: boolean;
   /**
-   * A member without a leader rejects the call. Default: true, except for methods that describe one
-   * member.
+   * If true, a member without a leader rejects the call. Default: true, except for methods that
+   * describe one member.
    */
   readonly requireLeader?: boolean;
 }
@@ -122,7 +122,7 @@ export interface KeyValueEvent {
  * everything up to `header.revision`.
  */
 export interface WatchResponse {
-  /** Has the revision of the member, which can be ahead of the events. */
+  /** The header has the member's current revision, which can be ahead of the events. */
   readonly header: ResponseHeader;
   /** In the order of their revisions. */
   readonly events: readonly KeyValueEvent[];
@@ -130,9 +130,10 @@ export interface WatchResponse {
 
 /**
  * A watch that resumes at another member, after the last received revision, when its member fails
- * or loses its leader. No event is lost or repeated. Iterate it only once. The iteration ends after
- * close() or the signal. It throws ClientError CLIENT_COMPACTED (with `compactRevision`) if the
- * next revision was compacted, and CLIENT_REJECTED if the server rejects the watch.
+ * or loses its leader. No event is lost or repeated. Iterate it only once. The iteration ends when
+ * close() is called or the signal is aborted. It throws ClientError CLIENT_COMPACTED (with
+ * `compactRevision`) if the next revision was compacted, and CLIENT_REJECTED if the server rejects
+ * the watch.
  */
 export interface Watcher extends AsyncIterable<WatchResponse> {
   /** Resolves with the current revision when the server has created the watch. */

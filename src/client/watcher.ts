@@ -48,7 +48,10 @@ const PAUSED = new Error('the application reads too slowly');
 export class ResumingWatcher implements Watcher {
   readonly created: Promise<number>;
   readonly #request: Input<WatchCreateRequest>;
-  /** Its reason is the error that the iteration throws after the unread responses, or null. */
+  /**
+   * Aborted when the watch ends. The abort reason is the error that the iteration throws after it
+   * has yielded the unread responses, or null for a normal end.
+   */
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #stream: ChannelStream | null = null;

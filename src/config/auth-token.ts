@@ -39,7 +39,7 @@ export interface JwtPlan {
 export type AuthTokenPlan = { readonly kind: 'simple' } | JwtPlan;
 
 const KNOWN = ['sign-method', 'pub-key', 'priv-key', 'ttl'];
-/** The expiry time in a token has a resolution of one second. */
+/** The TTL is at least one second, because a token's expiry time has only that resolution. */
 const TTL = duration(1_000, 10 * 366 * DAY);
 
 /** `simple`, or etcd's `jwt,pub-key=PATH,priv-key=PATH,sign-method=RS256,ttl=5m`. */

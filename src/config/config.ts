@@ -134,7 +134,7 @@ export function programConfig(
   program: ProgramValues = {},
 ): LoadedConfig {
   const names = mapOptions(({ key }) => formatName(key));
-  // The text of a flag cannot express an empty list of URLs.
+  // Pass empty lists on directly, because the text of a flag cannot express an empty list of URLs.
   const emptyLists = Object.fromEntries(
     Object.entries(given).filter(([, value]) => Array.isArray(value) && value.length === 0),
   );
@@ -179,7 +179,8 @@ export function effectiveOptions(
   return optionList.map(({ key, flag, defaultText }) => {
     const found = given.get(flag);
     if (found !== undefined) return { flag, value: found.text, source: found.place };
-    // Omit the schedule if there is no backup location, because such a file would be rejected.
+    // Omit the options of the backup schedule if there is no backup location. The output can be
+    // used as a configuration file, which would be rejected if it had them.
     const isOmitted = config.backups === null && SCHEDULE_KEYS.some((other) => other === key);
     const value = isOmitted ? null : (derivedValue(key, config) ?? defaultText);
     return { flag, value, source: 'default' };

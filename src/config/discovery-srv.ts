@@ -51,8 +51,8 @@ async function discoverMembers(given: GivenOptions, resolver: Resolver): Promise
       (other) => other.port === port && other.addresses.some((one) => addresses.includes(one)),
     );
     if (ownUrl === undefined) {
-      // Members publish their names when they start. Until then they are numbered; skip a number
-      // that is this member's name.
+      // DNS does not give the names of the other members, so they are numbered until they start and
+      // publish their names. Skip a number that equals this member's name.
       if (String(nextNumber) === name) nextNumber++;
       members.push(`${nextNumber++}=${url}`);
     } else if (ownUrl.isSecure === isSecure) {
@@ -71,7 +71,7 @@ async function discoverMembers(given: GivenOptions, resolver: Resolver): Promise
   );
 }
 
-/** Adds the addresses of its host to each URL. They include the host name itself. */
+/** Adds to each URL the list of its host's addresses. The list includes the host name itself. */
 function withAddresses(urls: readonly HostPort[], resolver: Resolver) {
   return Promise.all(
     urls.map(async (at) => {

@@ -136,8 +136,8 @@ function asText(flag: string, value: unknown, place: string): string {
   if (flag === 'initial-cluster') {
     return entries.flatMap(([name, urls]) => [urls].flat().map((url) => `${name}=${url}`)).join();
   }
-  // etcd's sample file has sections for features that raftkv does not have, in which nothing is
-  // enabled.
+  // A map for an unknown key is allowed. etcd's sample file has such sections for features that
+  // raftkv lacks. If nothing in the section is enabled, the result is empty, which means "not set".
   if (findOption(flag) === undefined) {
     return entries.flatMap(([, inner]) => (inner === 'false' ? [] : inner)).join('');
   }

@@ -11,7 +11,7 @@ export interface GatheredOptions {
   readonly warnings: readonly string[];
 }
 
-/** Flags that select or stand for options. */
+/** The flags that are not options themselves, but supply the values of other options. */
 const FLAGS_WITHOUT_OPTION = ['config-file', 'feature-gates'];
 export const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 

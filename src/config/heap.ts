@@ -7,13 +7,16 @@ const MIB = 2 ** 20;
 
 /**
  * The fraction of V8's old generation, after subtracting PROGRAM_MIB, that keys and leases may use.
- * Deleting all of them in one request needs the same amount again, and a snapshot is loaded while
- * the old keys are still in memory.
+ * The rest is needed as headroom: deleting all of them in one request needs the same amount again,
+ * and a snapshot is loaded while the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
 /** The fraction of the old generation that the client memory budget may use. */
 const CLIENT_MEMORY_PART = 0.25;
-/** An idle connection needs 5 to 25 KiB of the heap, depending on the headers that it has sent. */
+/**
+ * The number of connections allowed per MiB of heap. An idle connection needs 5 to 25 KiB,
+ * depending on the headers that it has sent.
+ */
 const CONNECTIONS_PER_MIB = 16;
 /** The part of the old generation that the program needs. */
 const PROGRAM_MIB = 16;
@@ -57,15 +60,16 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 }
 
 /**
- * A member still loads keys that need up to this multiple of their memory limit. NOSPACE is raised
- * only after the limit is exceeded, and the data and its backups must still fit into a member with
- * the same heap.
+ * A member still loads its keys if they need up to this multiple of the memory limit for keys. The
+ * NOSPACE alarm is raised only after the limit is exceeded, so data and backups can be above the
+ * limit, and a member with the same heap must still be able to load them.
  */
 export const MEMORY_TOLERANCE = 1.5;
 
 /**
- * Throws before the keys that a member loads exhaust its heap. It ignores the container's limit, so
- * that a member that exceeds it still starts and keys can be deleted.
+ * Throws before the keys that a member loads exhaust its heap. The check ignores the container's
+ * memory limit, so that a member with too many keys for its container still starts, and clients can
+ * delete keys.
  * @throws ConfigError
  */
 export function requireHeapFor(memoryBytes: number): void {
@@ -83,8 +87,8 @@ export function requireHeapFor(memoryBytes: number): void {
 const LARGE_MACHINE_BYTES = 4096 * MIB;
 
 /**
- * The limits for the thread of an embedded member. Node.js 24 would give it a young generation of
- * four times this size, which does not make it faster.
+ * The limits for the thread of an embedded member. By default, Node.js 24 would give the thread a
+ * young generation four times as large as the one set here, without making it faster.
  */
 export function threadLimits(): ResourceLimits {
   const isLarge = Math.min(totalmem(), containerLimit()) >= LARGE_MACHINE_BYTES;
@@ -97,8 +101,8 @@ export function containerLimit(): number {
 }
 
 /**
- * The limit of V8 for long-lived objects. V8 reports only its sum with the young generation, which
- * is three semi-spaces.
+ * V8's limit for the old generation, which holds long-lived objects. V8 reports only the sum of the
+ * old and the young generation, and the young generation is three semi-spaces.
  */
 function oldGenerationMib(): number {
   const { NODE_OPTIONS } = process.env;
@@ -107,6 +111,7 @@ function oldGenerationMib(): number {
     Number([...options.matchAll(new RegExp(`--${flag}=(\\d+)`, 'g'))].at(-1)?.[1]);
   const youngMib = 3 * (given('max-semi-space-size') || SEMI_SPACE_MIB);
   const limitMib = getHeapStatistics().heap_size_limit / MIB;
-  // An application may have changed NODE_OPTIONS since its start.
+  // Never exceed V8's actual limit, because an application may have changed NODE_OPTIONS after it
+  // started.
   return Math.min(given('max-old-space-size') || limitMib - youngMib, limitMib);
 }

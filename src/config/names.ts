@@ -5,7 +5,8 @@ export function didYouMean(given: string, known: Iterable<string>, prefix = ''):
   let best = Math.max(2, Math.floor(given.length / 3)) + 1;
   let advice = '';
   for (const name of known) {
-    // Two changes turn a word of three letters into almost any other.
+    // For a short name, require the same first letter, because two changes turn a word of three
+    // letters into almost any other.
     if (given.length <= 3 && given[0] !== name[0]) continue;
     const distance = editDistance(given, name);
     if (distance < best) {

@@ -159,7 +159,10 @@ export function oneOf<T extends string>(...choices: readonly T[]): Kind<T> {
   );
 }
 
-/** As in etcd, capital letters are accepted too. raftkv logs nothing at the level panic. */
+/**
+ * As in etcd, capital letters are accepted too. The level `panic` is treated as `fatal`, because
+ * raftkv logs nothing at that level.
+ */
 export const logLevel: Kind<'debug' | 'info' | 'warn' | 'error' | 'fatal'> = {
   label: 'debug|info|warn|error|panic|fatal',
   parse(given, name) {

@@ -14,11 +14,13 @@ import { type HostPort, isLoopback } from './urls.js';
 const MIN_CHARACTERS = 32;
 
 interface SecretOptions extends Pick<OptionValues, 'peerSecretFile' | 'peerSecretOptional'> {
-  /** The secret of an embedded node, instead of the content of the file. */
+  /** The secret that an embedded node passes directly, instead of in a file. */
   readonly peerSecret?: string | undefined;
 }
 
-/** Reads `--peer-secret-file`. Null without the option. Rejects with ConfigError. */
+/**
+ * Reads `--peer-secret-file`. Returns null if no secret is configured. Rejects with ConfigError.
+ */
 export async function openPeerSecret(
   { peerSecret, peerSecretFile: path, peerSecretOptional }: SecretOptions,
   logger: Logger,
@@ -37,7 +39,7 @@ export async function openPeerSecret(
       (thrown: unknown) => Promise.reject(unreadable(shown, thrown)),
     );
   const first = await read();
-  // A pipe can be read only once.
+  // Reload only a regular file, because a pipe can be read only once.
   return open([path], (await stat(readable)).isFile() ? read : () => Promise.resolve(first));
 }
 
@@ -73,8 +75,8 @@ export interface PeerPort extends SecretOptions {
 }
 
 /**
- * Returns a peer URL at which anybody could act as a member, with the remedy, or null if there is
- * none.
+ * If anybody could act as a member through one of the peer URLs, returns that URL and advice on how
+ * to protect it. Otherwise returns null.
  */
 export function unprotectedPeerUrl(
   { listenPeerUrls, peerTls, peerSecret, peerSecretFile, peerSecretOptional }: PeerPort,
@@ -110,7 +112,7 @@ export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterabl
   }
 }
 
-/** Group access is allowed, because containers often get their secrets that way. */
+/** Ignores the group's permissions, because containers often read secrets through a group. */
 function isReadableByOthers(path: string): boolean {
   try {
     return (modeOfOthers(statSync(path)) & 0o007) !== 0;

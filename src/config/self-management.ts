@@ -35,8 +35,8 @@ export function parseAddress(option: string, text: string, isSecure = false): Ho
 }
 
 /**
- * The defaults that differ in a self-managed cluster, so that all replicas can have the same
- * options.
+ * Applies the defaults of a self-managed cluster. They differ from the usual ones so that all
+ * replicas can be started with the same options.
  *
  * @param values with the usual defaults
  * @throws ConfigError
@@ -56,8 +56,8 @@ export function withReplicaDefaults(
     ...values,
     listenPeerUrls,
     name: isGiven('name') ? values.name : derivedName,
-    // Do not use the derived name here, because a container's host name changes while its volume
-    // stays.
+    // Do not name the directory after the host name, because a new container gets a new host name
+    // but keeps the same volume.
     dataDir: values.dataDir ?? `${values.name}.raftkv`,
   };
 }
@@ -88,7 +88,7 @@ export function resolveSelfManagement(
   return { voters, allowsBootstrap, leavesOnStop };
 }
 
-/** Warns about options that belong to the other kind of cluster. */
+/** Warns about options for a self-managed cluster if this cluster is not one, and vice versa. */
 export function selfManagementWarnings(
   isSelfManaged: boolean,
   values: OptionValues,

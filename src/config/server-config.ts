@@ -29,26 +29,29 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
   readonly dataDir: string;
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly advertiseClientUrls: readonly HostPort[];
-  /** Used only by a member without data. A member with data ignores an error here. */
+  /**
+   * Used only by a member without data. If the options are invalid, this holds the error, which a
+   * member with data ignores.
+   */
   readonly bootstrap: Bootstrap | ConfigError;
   /**
    * Null unless the cluster is self-managed. An advertised URL may then have a wildcard host, which
    * the server replaces with the address of this machine.
    */
   readonly selfManagement: SelfManagementConfig | null;
-  /** Null without the option. */
+  /** Null if `--host-whitelist` is not set. */
   readonly hostWhitelist: readonly string[] | null;
   readonly logFormat: 'json' | 'console';
-  /** Null: no limit. */
+  /** Null if there is no limit. */
   readonly quotaBytes: number | null;
-  /** Null: the history is compacted only on request. */
+  /** Null if the history is compacted only on request. */
   readonly autoCompaction: AutoCompaction | null;
-  /** How often the leader compares the members. Null: never. */
+  /** How often the leader compares the members' data. A null interval turns that check off. */
   readonly comparison: {
     readonly intervalMs: number | null;
     readonly compactionIntervalMs: number | null;
   };
-  /** Null: this member writes no backups. */
+  /** Null if this member writes no backups. */
   readonly backups: BackupPlan | null;
   /** TLS for the client, metrics and HTTP ports. */
   readonly clientTls: TlsPlan;
@@ -57,9 +60,9 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
 
 /** The values that only an embedded node can set. */
 export interface ProgramValues {
-  /** Instead of `peerSecretFile`. */
+  /** The secret itself, as an alternative to `peerSecretFile`. */
   readonly peerSecret?: string | undefined;
-  /** A function discovers the replicas, instead of `join`. */
+  /** Whether the application passed a function that discovers the replicas, instead of `join`. */
   readonly hasDiscoverFunction?: boolean;
 }
 
@@ -91,9 +94,9 @@ type AutoCompaction =
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 
 /**
- * The starting point for a member without data. It consists of the members in `--initial-cluster`
- * and the ids derived from them and the cluster token. As in etcd, a member with data ignores these
- * options.
+ * The starting point for a member without data: the members in `--initial-cluster`, and the ids
+ * that are derived from those members and the cluster token. As in etcd, a member with data ignores
+ * these options.
  */
 export interface Bootstrap {
   /** In ascending order of their ids. */
@@ -184,11 +187,11 @@ function checkValues(values: OptionValues, names: OptionNames): void {
   }
 }
 
-/** Names that the data directory uses itself for its databases. */
+/** The names inside the data directory that the member reserves for its own databases. */
 const RESERVED = /^(raft|raft-1|kv-[01]|lock)([/\\]|$)/;
 
 /**
- * The log may be inside the data directory, but not in a place that the data directory uses itself.
+ * The Raft log may be stored inside the data directory, but not under one of the reserved names.
  *
  * @throws ConfigError
  */

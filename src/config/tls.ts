@@ -10,7 +10,7 @@ import type { OptionKey, OptionNames, OptionValues } from './options.js';
 import type { PeerPort } from './peer-secret.js';
 import { type HostPort, isLoopback, isWildcard, tcpUrl } from './urls.js';
 
-/** The options with the same meaning for client and peer traffic. */
+/** The names of the TLS options for client traffic. `PEER` has their counterparts for peers. */
 const CLIENT = {
   plan: 'clientTls',
   listen: ['listenClientUrls', 'listenMetricsUrls', 'listenClientHttpUrls'],
@@ -58,7 +58,8 @@ export function withTlsDefaults<Values extends OptionValues>(
     certFile: cert,
     keyFile: key,
     clientCertAuth,
-    // Setting this option would require client certificates even without `clientCertAuth`.
+    // Set the CA only with `clientCertAuth`, because a trusted CA by itself makes the member
+    // require client certificates.
     trustedCaFile: clientCertAuth ? ca : null,
     listenPeerUrls: secure(values.listenPeerUrls),
     peerCertFile: cert,
@@ -177,7 +178,8 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
       const problem = hasSecret ? 'uses only the secret' : 'is not encrypted';
       yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
     }
-    // As in etcd, this is only a warning, because the system may trust only private authorities.
+    // As in etcd, a missing CA file is only a warning: the member then uses the system's trust
+    // store, which might contain only private authorities.
     if (cert && requiresClientCertificate && !ca) {
       yield (
         `${names[port.auth]} without ${names[port.ca]} accepts the certificates of all public ` +
@@ -190,8 +192,8 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
 }
 
 /**
- * Warns about systemd's copies of TLS files. Operators expect a member to notice when a certificate
- * or authority is replaced, but a copy does not change.
+ * Warns if a TLS file is a copy that systemd made as a credential. Operators expect a member to
+ * notice when they replace a certificate or authority, but the copy is not updated.
  */
 function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
   for (const { cert, clientCert, ca } of [clientTls, peerTls]) {
@@ -211,7 +213,8 @@ function* peerCertificateWarnings(
   names: OptionNames,
 ): Iterable<string> {
   const { clientCert, requiresClientCertificate, allowed } = peerTls;
-  // A member with data may have been started without this option, which then defaults to localhost.
+  // Skip loopback hosts. A member with data may be started without `--initial-advertise-peer-urls`,
+  // and the default, localhost, says nothing about its real host.
   const hosts = initialAdvertisePeerUrls.flatMap(({ host, isSecure }) =>
     isSecure && !isLoopback(host) && !isWildcard(host) ? [host] : [],
   );

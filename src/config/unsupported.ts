@@ -79,7 +79,7 @@ const DEFAULT_FOR_ZERO = [
 /** Cipher suites that Go still has, and OpenSSL does not. */
 const OBSOLETE_SUITE = /^TLS_\w+_WITH_(3DES|RC4)_/;
 
-/** The name of `--allow-bootstrap` in 0.2.0. It is an error now. */
+/** In 0.2.0, `--allow-bootstrap` had this name. Using the old name is now an error. */
 const RENAMED_FLAG = 'allow-founding';
 
 const BOOLEANS = new RegExp(
@@ -95,8 +95,8 @@ const rejected = reasonsIn(REJECTED);
 export const unsupportedFlags: readonly string[] = [...ignored.keys(), ...rejected.keys()];
 
 /**
- * Whether the flag needs no value. Returns undefined if etcd has no such flag or raftkv supports
- * it.
+ * Returns whether an unsupported etcd flag is a boolean, which needs no value. Returns undefined if
+ * etcd has no such flag or raftkv supports it.
  */
 export function isUnsupportedBoolean(flag: string): boolean | undefined {
   const name = currentName(flag);
@@ -114,13 +114,17 @@ export function* removeUnsupported(given: Map<string, Given>): Iterable<string> 
     const reason = reasonToIgnore(flag, value, given);
     if (reason === null) continue;
     given.delete(flag);
-    // etcd has only one logger, zap, and many configurations name it.
+    // Do not warn about `--logger`: many configurations set it, although etcd has only one logger,
+    // zap.
     if (flag !== 'logger') yield `${value.place} has no effect: ${reason}`;
   }
   yield* removeObsoleteSuites(given);
 }
 
-/** Null for a supported flag and value. @throws ConfigError when the flag is rejected */
+/**
+ * Returns why a flag is ignored, or null if the flag and its value are supported.
+ * @throws ConfigError when the flag is rejected
+ */
 function reasonToIgnore(
   flag: string,
   { text, place }: Given,
@@ -145,8 +149,8 @@ function reasonToIgnore(
 }
 
 /**
- * A list that contains only obsolete suites is left unchanged and rejected later, because an empty
- * list would allow all suites.
+ * Removes obsolete cipher suites and returns warnings. If all listed suites are obsolete, the list
+ * is left unchanged and rejected later, because an empty list would allow all suites.
  */
 function removeObsoleteSuites(given: Map<string, Given>): string[] {
   const { text = '', place = '' } = given.get('cipher-suites') ?? {};

@@ -6,7 +6,7 @@ export interface HostPort {
   readonly url: string;
   /** A name or an address. IPv6 addresses have no brackets. Empty for a Unix domain socket. */
   readonly host: string;
-  /** 0: any free port. Also 0 for a Unix domain socket. */
+  /** 0 means any free port. The port is also 0 for a Unix domain socket. */
   readonly port: number;
   /** The scheme is https or unixs. */
   readonly isSecure: boolean;
@@ -14,7 +14,10 @@ export interface HostPort {
   readonly socketPath: string | null;
 }
 
-/** `http://host:port`, https, `unix://path` or unixs. @throws ConfigError */
+/**
+ * Parses an `http://host:port`, `https://host:port`, `unix://path` or `unixs://path` URL.
+ * @throws ConfigError
+ */
 export function parseUrl(option: string, text: string): HostPort {
   const isSecure = /^(https|unixs):/i.test(text);
   const [, socketPath] = /^unixs?:\/\/(.+)$/i.exec(text) ?? [];
@@ -54,7 +57,7 @@ export function isLoopback(host: string): boolean {
   return host === 'localhost' || host === '::1' || /^127\./.test(host);
 }
 
-/** The URL to advertise for a URL to listen on: a wildcard becomes localhost. */
+/** Derives the URL to advertise from a listen URL. A wildcard host becomes localhost. */
 export function advertised(listen: HostPort): HostPort {
   return isWildcard(listen.host) ? withHost(listen, 'localhost') : listen;
 }
@@ -88,7 +91,7 @@ export function withHost(at: HostPort, host: string): HostPort {
 
 const S3_URL = /^s3:\/\/([\w.-]+)(?:\/([^?#]*))?$/;
 
-/** Null for a path. */
+/** Returns null if the text is a file path rather than an S3 URL. */
 export function parseS3Url(text: string): { bucket: string; key: string } | null {
   const [, bucket, key = ''] = S3_URL.exec(text) ?? [];
   return bucket === undefined ? null : { bucket, key };

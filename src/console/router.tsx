@@ -11,7 +11,7 @@ window.addEventListener('popstate', () => (address.value = new URL(location.href
 /** `/console/`, or a longer path behind a proxy. */
 const BASE = new URL('.', import.meta.url).pathname;
 
-/** For example `keys`. Empty: the overview. */
+/** The name of the current page, for example `keys`. It is empty for the overview. */
 export const page = computed(() => address.value.pathname.slice(BASE.length).replace(/\/$/, ''));
 
 type Parameters = Readonly<Record<string, string | null>>;

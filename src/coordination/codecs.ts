@@ -101,9 +101,9 @@ export const bytes: Codec<Uint8Array> = {
  */
 export function json<T = unknown>(): Codec<T>;
 /**
- * Values stored as JSON. The schema checks each value that is written or read. It must be
- * synchronous, and accept its own output, because that is what is stored. So a write can omit the
- * fields that have defaults.
+ * Values stored as JSON. The schema checks each value that is written or read. What is stored is
+ * the schema's output, so a write can omit the fields that have defaults. The schema must be
+ * synchronous, and must accept its own output.
  *
  * @example
  * ```ts
@@ -122,7 +122,8 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
   }
   return {
     encode(value) {
-      // Store the schema's output, because a default can be the current time or a random ID.
+      // Store the schema's output, with the defaults filled in. A default such as the current time
+      // or a random ID would otherwise change with each read.
       const stored = stringify(validate(schema, JSON.parse(stringify(value))));
       // Checks what readers will get: JSON turns a Date into a string, and NaN into null.
       validate(schema, JSON.parse(stored));
@@ -152,7 +153,7 @@ function isSchema(value: unknown): value is StandardSchema<unknown, unknown> {
 function validate<T>(schema: StandardSchema<unknown, T>, value: unknown): T {
   const result = schema['~standard'].validate(value);
   if ('then' in result) {
-    // The error below reports the schema. Its result must not become an unhandled rejection.
+    // Nobody awaits this promise, so keep its failure from becoming an unhandled rejection.
     result.catch(() => undefined);
     throw new TypeError('the schema is asynchronous or has thrown an error; use a synchronous one');
   }

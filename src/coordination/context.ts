@@ -28,8 +28,9 @@ export interface CoordinatorOptions {
    */
   readonly closeGraceMs?: number | undefined;
   /**
-   * Receives failures of work, lost leases and late jobs. Default: the `logger` of `startNode` if
-   * there is one, and otherwise process warnings.
+   * Receives log messages when the application's work throws, a lease is lost or a job is late. By
+   * default they go to the `logger` of `startNode` if there is one, and otherwise become process
+   * warnings.
    */
   readonly logger?: Logger | ConsoleLogger | undefined;
 }
@@ -57,7 +58,7 @@ export interface CreateCoordinatorOptions extends CoordinatorOptions {
 
 /** The client and the settings that all recipes share. */
 export interface Context {
-  /** Over the network, or in the process of a member. */
+  /** Sends the requests, either over the network or directly to a member in this process. */
   readonly client: Client;
   /** The namespace that `client` adds to keys. */
   readonly prefix: string;
@@ -78,13 +79,16 @@ export interface Context {
    * ends. Keyed by the counter's full key.
    */
   readonly additions: Map<string, Promise<void>>;
-  /** The leases that new records of `once` can share. */
+  /** The leases that `once` can still share among its records, the keys that mark work as done. */
   readonly recordLeases: Set<RecordLease>;
   /** Closes the coordinator. Can be called twice. */
   readonly close: () => Promise<void>;
 }
 
-/** A lease for the records of `once` that are written at about the same time. */
+/**
+ * A lease shared by the records (keys that mark work as done) that `once` writes at about the same
+ * time.
+ */
 export interface RecordLease {
   readonly id: bigint;
   readonly ttlSeconds: number;
@@ -92,7 +96,10 @@ export interface RecordLease {
   readonly sharedUntil: number;
   /** The number of times that the lease was chosen for a record. */
   uses: number;
-  /** Revokes the lease. It stays in `closing.open` until a record is sent or sharing ends. */
+  /**
+   * Revokes the lease. To clean up unused leases, the coordinator calls this when it closes, unless
+   * a record has been sent or the sharing period has ended.
+   */
   close(): Promise<void>;
 }
 
@@ -116,7 +123,7 @@ export function createContext(options: CreateCoordinatorOptions): Context {
       removeListener();
       if (ownsClient) client.close();
     }));
-  // Without the client, no operation can finish.
+  // Close the coordinator when the client closes, because no operation can finish without it.
   const removeListener = onAbort(client.closed, () => void close());
   const context: Context = {
     client,
@@ -186,7 +193,7 @@ export class Operation {
   }
 
   /**
-   * Options for a request that can be applied more than once. The client repeats it after any
+   * Options for a request that is safe to apply more than once. The client repeats it after any
    * failure.
    */
   get repeatable(): CallOptions {
@@ -203,7 +210,7 @@ export class Operation {
     return this.context.client.txn(txn, this.request);
   }
 
-  /** Sends a transaction that can be applied more than once. */
+  /** Sends a transaction that is safe to apply more than once. */
   repeatableTxn(txn: Txn): Promise<TxnResponse> {
     return this.context.client.txn(txn, this.repeatable);
   }
@@ -291,9 +298,9 @@ export async function* runIterator<T>(
 }
 
 /**
- * Returns an iterable over the values of `body`, which has no end of its own. The iteration throws
- * the reason of the caller's signal if that fires. It ends when the coordinator is closed or
- * `return()` is called, even while `body` is waiting.
+ * Returns an iterable over the values of `body`, which never ends by itself. If the caller's signal
+ * fires, the iteration throws its reason. The iteration ends normally when the coordinator is
+ * closed or `return()` is called, even while `body` is waiting.
  */
 export function iterate<T>(
   context: Context,

@@ -82,7 +82,7 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
  * @typeParam Input what can be written: with a schema, the fields that have defaults are optional
  */
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
-  /** For calls that wait, or start work that continues. They end when closing begins. */
+  /** The context for calls that wait or start background work. They end when closing begins. */
   readonly #context: Context;
   /** For reads and writes, which remain available during the grace period of `close()`. */
   readonly #store: KeyStore<T, Input>;
@@ -132,8 +132,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Writes a key. Resolves when a majority of the members has it on disk. Without `ttlMs` or
    * `lease` the key does not expire, even if it had a lease before.
    *
-   * @throws {@link CoordinationError} `COORDINATION_CONFLICT` if `ifRevision` or `ifAbsent` is
-   *   false; `COORDINATION_LEASE_LOST` if `lease` has ended
+   * @throws {@link CoordinationError} `COORDINATION_CONFLICT` if the condition `ifRevision` or
+   *   `ifAbsent` is not met; `COORDINATION_LEASE_LOST` if `lease` has ended
    * @example
    * ```ts
    * await coordinator.put('sessions/anna', token, { ttlMs: 60_000 });
@@ -154,8 +154,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Replaces the value with the result of `change`, and returns the new entry. The key keeps its
    * lease.
    *
-   * @param change receives `undefined` if the key does not exist. Runs again if another client has
-   *   written in between. `timeoutMs` does not interrupt it
+   * @param change receives `undefined` if the key does not exist. It is called again if another
+   *   client has written the key in between. `timeoutMs` does not interrupt it
    * @example
    * ```ts
    * const teams = coordinator.namespace('teams/', { codec: json<string[]>() });
@@ -193,9 +193,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Watches all keys with a prefix, or with `{ key }` one key. Each change arrives once and in
-   * order, even when members fail. The watch starts with the iteration. It ends when the loop is
-   * left or the coordinator is closed, and throws the reason of its signal.
+   * Watches all keys with a prefix, or a single key if you pass `{ key }`. Each change arrives once
+   * and in order, even when members fail. The watch starts with the iteration, and ends when the
+   * loop is left or the coordinator is closed. If `options.signal` fires, the loop throws its
+   * reason.
    *
    * @example
    * ```ts
@@ -225,8 +226,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Creates a lease that renews itself until it is closed. Its keys end with it.
-   * @param ttlMs rounded up to seconds, and to the server's minimum of 2 seconds by default
+   * Creates a lease that renews itself until it is closed. Its keys are deleted when it ends.
+   * @param ttlMs rounded up to whole seconds. The server enforces a minimum, 2 seconds by default
    */
   async lease(ttlMs: number, call: Call = {}): Promise<Lease> {
     checkCall('lease', { ttlMs }, call);
@@ -239,8 +240,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Waits until this client owns the lock. Clients get it in the order of their calls. Names are
-   * flat: other keys and locks below `<name>/` do not block it.
+   * Waits until this client owns the lock. Clients get it in the order of their calls. Names do not
+   * form a hierarchy: other keys and locks below `<name>/` do not block this lock.
    *
    * @throws {@link CoordinationError} `COORDINATION_LOCK_TIMEOUT` after `waitMs`
    * @example
@@ -312,9 +313,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Runs `work` for each tick of a schedule on one of the replicas that call this with the same
-   * name. Ticks run one at a time, oldest first, including ticks that were missed during an outage.
-   * If `work` throws, times out or its process dies, it runs again, up to `maxAttempts` times.
+   * Runs `work` for each tick (scheduled time) of a schedule, on one of the replicas that call this
+   * with the same name. Ticks run one at a time, oldest first, including ticks that were missed
+   * during an outage. If `work` throws, times out or its process dies, it runs again, up to
+   * `maxAttempts` times.
    *
    * @param schedule returns the first tick after a time
    * @example
@@ -329,9 +331,9 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
 
   /**
    * Spreads items evenly over the replicas that call this with the same name, and runs `work` for
-   * each item that this replica owns. An item has at most one owner. When it must move, its signal
-   * fires, and the next owner begins after `work` has ended. Work that throws runs again after a
-   * backoff. Work that returns keeps its item.
+   * each item that this replica owns. An item has at most one owner. When an item must move to
+   * another replica, its signal fires, and the next owner begins after `work` has ended. If `work`
+   * throws, it runs again after a backoff. If it returns, this replica still keeps the item.
    *
    * @param items at most 20,000 strings. {@link Assignment.update} replaces them
    * @example
@@ -366,13 +368,13 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * Campaigns for leadership and runs `work` while this client leads. If the leadership is lost, it
-   * waits up to ten seconds for `work` to end, ignores its result, and campaigns again.
+   * Campaigns for leadership and runs `work` while this client leads. If the leadership is lost,
+   * the call waits up to ten seconds for `work` to end, ignores its result, and campaigns again.
    *
    * If `work` ends while this client leads, the call resolves or rejects as `work` did. When
-   * `options.signal` fires or the coordinator is closed, it aborts `term.signal`, waits for `work`,
-   * resigns and resolves. Then it rejects only if `work` throws an error that is not caused by the
-   * abort.
+   * `options.signal` fires or the coordinator is closed, the call aborts `term.signal`, waits for
+   * `work`, resigns and resolves. In that case it rejects only if `work` throws an error that is
+   * not caused by the abort.
    *
    * @example
    * ```ts
@@ -416,8 +418,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   }
 
   /**
-   * A view that adds a prefix to all keys and names. It has the same codec, and is closed with this
-   * coordinator: its own `close` has no effect.
+   * Returns a view that adds a prefix to all keys and names. The view has the same codec, and is
+   * closed together with this coordinator. Calling `close` on the view has no effect.
    */
   namespace(prefix: string): Coordinator<T, Input>;
   /** A view whose codec is `json(schema)`. */

@@ -32,8 +32,8 @@ export interface ReadOptions extends Call {
   /** Reads local data of a member, which may be stale. Faster, and works without a quorum. */
   readonly serializable?: boolean | undefined;
   /**
-   * Reads the state at this revision. Rejects with the reason `COMPACTED` or `FUTURE_REVISION`.
-   * Default: the latest.
+   * Reads the state at this revision. If the revision is not available, the call rejects with the
+   * reason `COMPACTED` or `FUTURE_REVISION`. Default: the latest revision.
    */
   readonly revision?: number | undefined;
 }
@@ -60,15 +60,16 @@ const LIST: Rules<ListOptions> = {
 /** The options of {@link Coordinator.put}. */
 export interface PutOptions extends Call {
   /**
-   * The key expires after this time, in milliseconds. Rounded up to seconds, and to the server's
-   * minimum of 2 seconds by default.
+   * The key expires after this time, in milliseconds. The time is rounded up to whole seconds, and
+   * the server enforces a minimum, 2 seconds by default.
    */
   readonly ttlMs?: number | undefined;
   /** The key is deleted when this lease ends. Cannot be combined with `ttlMs`. */
   readonly lease?: Lease | undefined;
   /**
-   * Writes only if the key has this revision; 0 means that it does not exist. `undefined` is an
-   * error, so that `entry?.revision` cannot turn into a write without a condition.
+   * Writes only if the key has this revision; 0 means that the key must not exist. Passing
+   * `undefined` is an error, so that `entry?.revision` cannot cause an unconditional write by
+   * accident.
    */
   readonly ifRevision?: number;
   /** Writes only if the key does not exist. */
@@ -140,7 +141,8 @@ export class KeyStore<T, Input> {
         const { header } = await sendPut(operation, key, bytes, leaseId, options);
         return { revision: header.revision };
       } catch (thrown) {
-        // If the put may have been applied, revoking the lease would delete the key.
+        // Revoke the lease that was granted for this put, unless the put may have been applied:
+        // revoking would then delete the key.
         const maybeApplied = thrown instanceof ClientError && thrown.maybeApplied;
         if (ttlMs !== undefined && !maybeApplied) void revoke(this.context, leaseId);
         return rethrowAsLost(thrown);

@@ -7,8 +7,9 @@ import { type CoordinationError, leaseLost } from './errors.js';
 
 /**
  * The fraction of the TTL after which the client considers a lease lost. The client counts from
- * sending a renewal, the server from receiving it, so the client's time ends first. The remaining
- * tenth covers clock differences and the time that the application needs to stop.
+ * when it sends a renewal, and the server from when it receives it, so the client's deadline comes
+ * first. The remaining tenth covers clock differences and the time that the application needs to
+ * stop.
  */
 const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
@@ -21,7 +22,7 @@ const REVOKE_TIMEOUT_MS = 2_000;
 /** The TTL of locks, elections and registrations. */
 const DEFAULT_TTL_MS = 10_000;
 
-/** A lease that renews itself until it is closed or lost. Its keys end with it. */
+/** A lease that renews itself until it is closed or lost. Its keys are deleted when it ends. */
 export class Lease implements AsyncDisposable {
   /** 16 hexadecimal digits. */
   readonly id: string;
@@ -151,7 +152,8 @@ export class Lease implements AsyncDisposable {
     // Send the revocation before the signal's listeners run, because another client may be waiting
     // for the keys of this lease.
     const revoked = this.#isGone ? undefined : revoke(this.#context, this.leaseId);
-    // Do not wait after a loss, because the cluster may be unavailable.
+    // If the lease was lost, do not wait for the revocation, because the cluster may be
+    // unavailable.
     if (wasLost) return;
     this.#abort(leaseLost(`lease ${this.id} was closed`));
     await revoked;
@@ -167,7 +169,8 @@ export class Lease implements AsyncDisposable {
       );
       const sentAt = clock.now();
       const call = { signal, timeoutMs: this.deadline - sentAt, waitForReady: true };
-      // Ignore a response after the deadline: `signal` may already have reported the loss.
+      // Stop once the deadline has passed, even if a renewal succeeds later, because `signal` may
+      // already have reported the loss.
       if (this.signal.aborted) return;
       try {
         const { TTL } = await client.leaseKeepAlive(this.leaseId, call);

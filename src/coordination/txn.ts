@@ -10,11 +10,11 @@ import type { Call, Entry, Key, Prefix } from './types.js';
 import { type Encoder, encodeValue, toEntry, toRange } from './values.js';
 
 /**
- * Comparisons and operations that the cluster executes atomically. It is plain data: `then` is an
- * array, so `await` does not mistake it for a promise.
+ * Comparisons and operations that the cluster executes atomically. It is plain data. Although it
+ * has a property `then`, `await` does not mistake it for a promise, because `then` is an array.
  */
 export interface Transaction<T> {
-  /** The conditions. Default: none, which selects `then`. */
+  /** The conditions. If there are none, `then` is executed. */
   readonly if?: readonly Comparison<T>[];
   /** Executed if all conditions are true. */
   readonly then?: readonly TxnOperation<T>[];
@@ -23,8 +23,8 @@ export interface Transaction<T> {
 }
 
 /**
- * A condition on one property of a key. The revisions and the version of a key that does not exist
- * are 0, and each comparison of its value is false.
+ * A condition on one property of a key. If the key does not exist, its revisions and its version
+ * count as 0, and every comparison of its value is false.
  */
 export type Comparison<T> = {
   /** The key. */
@@ -35,7 +35,7 @@ export type Comparison<T> = {
       readonly exists: boolean;
     }
   | ({
-      /** The stored property is on the left side. Default: `=`. */
+      /** The comparison operator, with the key's stored property on its left side. Default: `=`. */
       readonly is?: Relation;
     } & (
       | {
@@ -88,9 +88,9 @@ export interface TxnResult<T> {
 
 /** The result of a {@link TxnOperation}. */
 export interface OperationResult<T> {
-  /** What `get` has read. Otherwise empty. */
+  /** For a `get`, the entries that were read. Empty for other operations. */
   readonly entries: readonly Entry<T>[];
-  /** The number of keys that `delete` has deleted. Otherwise 0. */
+  /** For a `delete`, the number of deleted keys. 0 for other operations. */
   readonly deleted: number;
 }
 
@@ -127,8 +127,8 @@ export async function txn<T, Input>(
   checkCall('txn', { transaction }, call);
   checkOptions('a transaction', transaction, TRANSACTION);
   const { if: comparisons = [], then: success = [], else: failure = [] } = transaction;
-  // A transaction without operations is serializable, so a member could compare stale keys. Adding
-  // a read makes it linearizable.
+  // A member treats a transaction without operations as a serializable read, so it could compare
+  // stale keys. Adding a read makes the transaction linearizable.
   const onlyCompared = success.length + failure.length === 0 ? comparisons[0] : undefined;
   const request: Txn = {
     compare: comparisons.map((one) => toCompare(one, codec)),

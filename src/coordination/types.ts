@@ -3,7 +3,7 @@ export type Key = string | Uint8Array;
 
 /** All keys that begin with a prefix. */
 export interface Prefix {
-  /** Empty: all keys of the namespace. */
+  /** The prefix. An empty prefix selects all keys of the namespace. */
   readonly prefix: Key;
 }
 
@@ -13,7 +13,7 @@ export interface Cancellable {
   readonly signal?: AbortSignal | undefined;
 }
 
-/** The options of every call. An unknown option is the error `COORDINATION_BAD_ARGUMENT`. */
+/** The options of every call. An unknown option causes the error `COORDINATION_BAD_ARGUMENT`. */
 export interface Call extends Cancellable {
   /**
    * The timeout for all requests of the call, in milliseconds. Default: the coordinator's
@@ -40,8 +40,8 @@ export interface Entry<T> {
 
 /**
  * The client that holds a lock, leads an election, or runs the work of `once`. `host`, `pid` and
- * `since` are reported by the holder itself. They are absent if it is another program, such as
- * etcdctl.
+ * `since` are reported by the holder itself. They are absent if the holder is another program, such
+ * as etcdctl.
  */
 export interface Holder {
   /** Its fencing token. */

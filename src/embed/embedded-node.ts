@@ -40,9 +40,9 @@ export interface NodeEvents {
 /** Selects the permissions of a client or a coordinator. */
 export interface AsUser {
   /**
-   * Limits calls to the permissions of this user, while authentication is enabled. Without the
-   * property, calls have all permissions. `undefined` and the empty string are errors, so that a
-   * missing name never grants everything.
+   * While authentication is enabled, limits calls to the permissions of this user. If the property
+   * is omitted, calls have all permissions. Passing `undefined` or the empty string is an error, so
+   * that a name that is missing by accident never grants everything.
    */
   readonly user?: string;
 }
@@ -94,7 +94,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   readonly #clock = new BootClock();
   /** Aborted, with the reason, when the member has failed or the node is closed. */
   readonly #stopped: AbortController;
-  /** The open clients, each with the coordinator that owns it. */
+  /** The open clients, each with the coordinator that owns it, or null if none does. */
   readonly #open = new Map<ClusterClient, Coordinator | null>();
   #leader: LeaderChange;
   #closing: Promise<void> | null = null;
@@ -112,7 +112,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     this.#stopTimeoutMs = shutdownGraceMs + CLOSE_MARGIN_MS;
     this.#stopped = stopped;
     this.#leader = toLeaderChange(link.state.status);
-    // Events are emitted in a separate event loop turn, so that a listener's error affects no call.
+    // Emit events in a separate event loop turn, so that an error thrown by a listener cannot
+    // affect a call in progress.
     link.on('change', () => this.#onChange());
     link.on('membership', (change) => setImmediate(() => this.emit('membership', change)));
     link.on('failed', (error) => this.#onFailed(error));
@@ -169,8 +170,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Creates a coordinator for locks, leases, elections, watches and keys. Create one and share it,
-   * because each coordinator stays in memory until it or the node is closed. It renews its leases
-   * in the calling thread, so an application that hangs loses its locks.
+   * because each coordinator stays in memory until you close it or the node. A coordinator renews
+   * its leases in the calling thread, so an application that hangs loses its locks.
    *
    * @throws NodeError NODE_CLOSED, or ConfigError for an unknown option or an invalid `user`
    */
@@ -201,7 +202,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   }
 
   /**
-   * The status that the member has last reported. It reports a new leader at once, and other
+   * The status that the member last reported. The member reports a new leader at once, and other
    * changes ten times a second.
    */
   status(): NodeStatus {
@@ -211,7 +212,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /**
    * Returns the metrics of the member in the text format of Prometheus, for the application's own
    * endpoint. Metrics of the process are not included, so they do not collide with the
-   * application's own metrics. It needs no leader.
+   * application's own metrics. This method works even without a leader.
    *
    * @throws NodeError NODE_CLOSED or NODE_FAILED; ClientError while another process takes the
    *   member over, or if the member does not answer within 5 seconds
@@ -238,7 +239,7 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
    * repair. Voters that do not answer may merely be partitioned, and everything that they have
    * accepted is then lost.
    *
-   * @returns whether `confirm` has agreed. The node is then ready
+   * @returns true if `confirm` agreed, in which case the repair is done and the node is ready
    * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
    *   member has newer data or is running a repair; the errors of {@link ready}; ClientError
    */
@@ -261,8 +262,9 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
 
   /**
    * Closes all coordinators, which wait for their work ({@link Coordinator.close}), and then all
-   * clients. If the member runs in this process, it then transfers the leadership and stops, and
-   * another process with the same data directory takes over. Can be called several times.
+   * clients. If the member runs in this process, the member then transfers its leadership and
+   * stops. If another process uses the same data directory, that process takes the member over. Can
+   * be called several times.
    * @throws NodeError NODE_CLOSE_TIMEOUT when the member does not stop in time
    */
   close(): Promise<void> {
@@ -327,7 +329,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   async #close(): Promise<void> {
     this.#stopped.abort(new NodeError('NODE_CLOSED', `node ${this.name} is closed`));
     this.#link.announceClose();
-    // Coordinators wait for work, which can still use the clients, and then revoke their leases.
+    // Close the coordinators before the clients. A coordinator waits for its running work, which
+    // may still use a client, and then revokes its leases.
     await Promise.all([...this.#open.values()].map(async (coordinator) => coordinator?.close()));
     for (const client of this.#open.keys()) client.close();
     if (await this.#link.close(this.#stopTimeoutMs)) return;
@@ -344,13 +347,13 @@ function toLeaderChange({ id, leader, term }: NodeStatus): LeaderChange {
 }
 
 /**
- * Starts a member of a cluster in a worker thread. Resolves when the member runs, but it may not
- * have a leader yet: see {@link EmbeddedNode.ready}. With `cluster`, it first waits without a time
- * limit until the replica has joined or bootstrapped a cluster.
+ * Starts a member of a cluster in a worker thread. Resolves when the member runs, which may be
+ * before the cluster has a leader: see {@link EmbeddedNode.ready}. With the option `cluster`, the
+ * call first waits, without a time limit, until the replica has joined or bootstrapped a cluster.
  *
  * A data directory has one member. Processes that call `startNode` with the same directory share
- * that member, and one of them takes it over when its process ends. A second call in one process
- * returns the same node.
+ * that member, and if the process that runs the member ends, one of the others takes it over. A
+ * second call in one process returns the same node.
  *
  * @example
  * ```ts

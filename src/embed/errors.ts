@@ -11,7 +11,7 @@ import { MemberError } from '../member/errors.js';
  * | NODE_CLOSED        | the node was closed, or its start was canceled                        |
  * | NODE_FAILED        | the member has stopped after an error, such as a failed disk          |
  * | NODE_CLOSE_TIMEOUT | the member did not stop in time; its data directory stays locked      |
- * | NODE_CANNOT_REPAIR | the majority is not lost, or another member has later data or repairs |
+ * | NODE_CANNOT_REPAIR | a majority answers, or another member has newer data or is repairing  |
  */
 export type NodeErrorCode =
   'NODE_NOT_READY' | 'NODE_CLOSED' | 'NODE_FAILED' | 'NODE_CLOSE_TIMEOUT' | 'NODE_CANNOT_REPAIR';

@@ -7,7 +7,8 @@ const PREFIX_BYTES = 4 + 4 + 6;
 /** Frames are collected up to this size, and written with one system call. */
 const CHUNK_BYTES = 64 * 1024;
 /**
- * A sender should wait after sending this much in one event loop turn, or when this much is unread.
+ * A sender should pause once it has sent this many bytes in one event loop turn, or once the other
+ * side has left this many unread.
  */
 const WINDOW_BYTES = 256 * 1024;
 const EMPTY = Buffer.alloc(0);
@@ -27,7 +28,10 @@ export interface ByteSocket extends Pick<NodeJS.EventEmitter, 'on' | 'once'> {
 interface FrameSocketListener<Head> {
   /** @param body a copy, which the listener may keep */
   onFrame(id: number, head: Head | null, body: Buffer): void;
-  /** Must call `read` until it returns false, now or in later turns. Default: reads at once. */
+  /**
+   * Decides when the received frames are read. It must call `read` until `read` returns false, now
+   * or in later event loop turns. Without this method, frames are read at once.
+   */
   schedule?(read: (slice: Slice) => boolean): void;
   /** Called when `isFull` has become false. */
   onDrain?(): void;
@@ -58,12 +62,12 @@ export class FrameSocket<Sent, Received> {
   ) {
     socket.on('data', (chunk: Buffer) => this.#receive(chunk));
     socket.on('drain', () => this.#openWindow());
-    // 'close' follows. An error only means that the other side has ended.
+    // Ignore errors. They only mean that the other side has gone, and a 'close' event follows.
     socket.on('error', () => undefined);
     socket.once('close', () => listener.onClose());
   }
 
-  /** Senders that can wait should do so until `onDrain`. */
+  /** Whether senders should pause. Those that can wait should do so until `onDrain` is called. */
   get isFull(): boolean {
     return this.#windowBytes >= WINDOW_BYTES;
   }

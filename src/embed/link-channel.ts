@@ -1,4 +1,7 @@
-/* A node's end of its calls: a channel per client, and one connection for all of them. */
+/*
+ * The node's side of the calls to its member. Each client has its own channel, and all channels
+ * share one connection.
+ */
 import {
   type Channel,
   type ChannelCall,
@@ -81,7 +84,7 @@ export class LinkChannel implements Channel {
     });
   }
 
-  /** @param request makes the call unary */
+  /** @param request if given, the call is unary and this is its request */
   stream(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): ChannelStream {
     const connection = this.#requireConnection(call.signal);
     return new OpenCall(connection, this.#calls, this.options, call, listener, request);
@@ -177,10 +180,10 @@ function toChannelError({ code, message }: CallStatus): ChannelError {
   return new ChannelError(code, message);
 }
 
-/** The frames of a member that belong to no call. */
+/** The frames from a member that do not belong to any call. */
 export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 
-/** The connection of a node to one run of its member. */
+/** The connection from a node to its member. It lasts at most until that member stops. */
 export class MemberConnection {
   readonly closed: Promise<void>;
   readonly frames: FrameSocket<NodeHead, MemberHead>;

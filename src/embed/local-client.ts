@@ -42,7 +42,8 @@ class LocalLink implements Link {
   }
 
   /**
-   * Also resolves at once if no member is listening, just as a refused connection fails at once.
+   * Unlike the link of a node, this does not wait if no member is listening. It resolves at once,
+   * so that the call fails as quickly as with a refused connection.
    */
   async until(isDone: () => boolean, timeoutMs: number, signal?: AbortSignal): Promise<void> {
     if (this.#connection === null) {

@@ -28,11 +28,12 @@ interface LinkEvents {
 }
 
 /**
- * Keeps a node connected to the member of its data directory. Whenever no member listens, it starts
- * a thread that tries to run the member. The first start and a takeover therefore work the same
- * way.
+ * Keeps a node connected to the member of its data directory. Whenever no member listens, the link
+ * starts a thread that tries to run the member. The first start and a takeover therefore work the
+ * same way.
  *
- * A link has at most one connection and one thread. It starts neither after it has ended.
+ * A link has at most one connection and one thread. Once the link has ended, it creates no new
+ * connection or thread.
  */
 export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #log: LimitedLog;
@@ -41,7 +42,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   readonly #over = new AbortController();
   readonly #changed = new Condition();
   #connection: MemberConnection | null = null;
-  /** The process of the member on this connection. */
+  /** The id of the process that runs the member at the other end of the connection. */
   #pid: number | undefined;
   /** The member has sent `hello`, but no state yet. */
   #isStarting = false;
@@ -102,7 +103,10 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     return this.#changed.waitUntil(isDone, this.#clock, timeoutMs, this.#over.signal, ...signals);
   }
 
-  /** Asks the member to wait for this node if it is about to stop. */
+  /**
+   * Tells the member that this node is closing. A member that is about to stop then waits for this
+   * node to finish.
+   */
   announceClose(): void {
     this.#isClosing = true;
     this.#connection?.frames.send(NO_CALL, { kind: 'closing' });
@@ -151,16 +155,17 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
   }
 
   /**
-   * Called once per interval while connected. It counts silent intervals instead of measuring time,
-   * so a pause of this process counts only once. After such a pause, the member's frames are read
-   * before the next check.
+   * Checks whether the member still sends its state. Called once per interval while connected. It
+   * counts silent intervals instead of measuring time, so that a long pause of this process counts
+   * as only one interval. The frames that arrived during such a pause are read before the next
+   * check.
    */
   #checkMember(): void {
     const { dataDir } = this.plan.options;
     const pid = this.#pid;
     const isOwn = this.#thread !== null;
-    // A member sends nothing while it starts. The process that runs it already has its log, so that
-    // process needs no warning.
+    // A member sends nothing while it starts. If it runs in this process, do not warn about the
+    // silence, because the member's own messages already appear in this process's log.
     if (this.#isStarting && isOwn) return;
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;

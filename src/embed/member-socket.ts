@@ -16,8 +16,8 @@ import { removeLeftOver } from '../net/unix-socket.js';
 import { connectToPipe, listenOnPipe } from './named-pipe.js';
 
 /**
- * The socket path limit of macOS. It applies on all systems, so that all processes choose the same
- * path.
+ * The maximum length of a socket path on macOS. We use this limit on all systems, so that all
+ * processes choose the same path.
  */
 const MAX_PATH_BYTES = 103;
 const SOCKET_NAME = 'socket';
@@ -73,11 +73,12 @@ export function makePrivate(path: string): boolean {
   return isPrivateDirectory(path);
 }
 
-/** Resolves to null if no process of this user listens. */
+/** Connects to the socket at `link`. Resolves to null if no process of this user listens there. */
 export async function connectPrivately(link: string): Promise<Socket | null> {
   if (IS_WINDOWS) return connectToPipe(link);
   const path = await readlink(link).catch(() => link);
-  // Check the owner too, because the socket may date from when the directory was not private.
+  // Check the socket's owner too, because another user may have created it before the directory
+  // became private.
   if (!canHaveSocket(path) || ownFile(path) === null) return null;
   const socket = connect({ path });
   try {
@@ -97,8 +98,9 @@ export async function hasEmbeddedMember(dataDir: string): Promise<boolean> {
 }
 
 /**
- * Listens at `link`, and replaces what is there. If that path is too long, or its file system has
- * no sockets or no permissions, listens in a temporary directory and leaves a symbolic link.
+ * Listens on a socket at the path `link`, replacing any file there. If that path is too long, or
+ * its file system supports no sockets or no permissions, the socket is created in a temporary
+ * directory, and `link` becomes a symbolic link to it.
  *
  * @returns a function that stops listening and removes the socket
  * @throws ConfigError
@@ -139,13 +141,15 @@ async function listenAt(path: string, onConnection: (socket: Socket) => void): P
   }
   const server = createServer(onConnection).listen({ path, exclusive: true });
   await once(server, 'listening');
-  // Accepting fails when no file descriptors are free. The affected node connects again.
+  // Ignore errors. Accepting a connection fails when no file descriptors are free, and the affected
+  // node then connects again.
   return server.on('error', () => undefined);
 }
 
 /**
- * Removes the socket and its temporary directory. The directory stays if it is in use, because the
- * data directory may be a copy whose link points to another member's socket.
+ * Removes the socket and its temporary directory. The temporary directory is kept if a member still
+ * listens there. That can happen if the data directory is a copy, whose symbolic link points to the
+ * socket of the original member.
  */
 async function removeSocket(link: string): Promise<void> {
   const path = await readlink(link).catch(() => null);

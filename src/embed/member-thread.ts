@@ -17,8 +17,8 @@ const PROGRAM = 'dist/program/server.cjs';
 const HEAP_FLAG = /^--max[-_](old|semi)[-_]space[-_]size=/;
 
 /**
- * A worker thread that runs the member of a data directory. It ends at once if another thread or
- * process already does.
+ * A worker thread that runs the member of a data directory. The thread ends at once if another
+ * thread or process already runs that member.
  */
 export class MemberThread {
   /**
@@ -94,9 +94,10 @@ export class MemberThread {
 }
 
 /**
- * Finds the thread's program in this module's package or, in a bundle, in an installed package. It
- * avoids `require.resolve` and `new URL`, because bundlers rewrite them. esbuild.config.js names
- * the file so that dependency tracers find it.
+ * Finds the script for the worker thread. It looks in this module's package and, in case this
+ * module was bundled, in an installed raftkv package. It avoids `require.resolve` and `new URL`,
+ * because bundlers rewrite them. Tools that trace dependencies still find the script, because
+ * esbuild.config.js adds a reference to it.
  */
 function findProgram(): string {
   // In a CommonJS bundle, `import.meta` is empty.

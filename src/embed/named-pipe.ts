@@ -1,10 +1,12 @@
 /*
- * The named pipe that replaces a Unix socket on Windows. All users can list the pipes, can open one
- * for reading, and can take the name of one whose process has died. Node.js cannot change that.
+ * The named pipe that replaces a Unix socket on Windows. Every user of the machine can list the
+ * pipes, open any of them for reading, and take over the name of a pipe whose process has died.
+ * Node.js cannot change that.
  *
  * So a file in the data directory holds the name of the pipe and a random password for each side.
- * The caller sends its password first, and the listener sends nothing before it has checked it. An
- * attacker who takes over the name learns only the password for a listener that no longer exists.
+ * The caller sends its password first, and the listener sends nothing until it has checked that
+ * password. An attacker who takes over the name learns only the password for a listener that no
+ * longer exists.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
@@ -12,7 +14,7 @@ import { readFile, rm, writeFile } from 'node:fs/promises';
 import { connect, createServer, type Socket } from 'node:net';
 import { read, send, withinTime } from '../net/handshake.js';
 
-/** The file has three parts of this size. */
+/** The file holds the pipe's name and the two passwords, each of this size. */
 const PART_BYTES = 16;
 
 function parsePipeFile(file: Buffer) {
@@ -36,7 +38,10 @@ export async function connectToPipe(file: string): Promise<Socket | null> {
   }
 }
 
-/** Listens on a new pipe, and replaces `file`. Returns a function that stops and removes both. */
+/**
+ * Listens on a new pipe, and writes its name and passwords to `file`. Returns a function that
+ * closes the pipe and removes the file.
+ */
 export async function listenOnPipe(
   file: string,
   onConnection: (socket: Socket) => void,
@@ -55,7 +60,8 @@ export async function listenOnPipe(
   }).listen({ path, exclusive: true });
   await once(server, 'listening');
   server.on('error', () => undefined);
-  // Write the file only now, so that no other process can take the name before this one.
+  // Write the file only after the pipe exists, so that no other process can learn the name and
+  // create the pipe first.
   await writeFile(file, content).catch((thrown: unknown) => {
     server.close();
     throw thrown;
@@ -66,6 +72,6 @@ export async function listenOnPipe(
 }
 
 async function requirePassword(socket: Socket, password: Buffer): Promise<void> {
-  // Also throws if the file was incomplete.
+  // If the file was incomplete, the password is too short, and `timingSafeEqual` throws.
   if (!timingSafeEqual(await read(socket, PART_BYTES), password)) throw new Error('wrong password');
 }

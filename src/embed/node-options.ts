@@ -28,7 +28,7 @@ const OMITTED = [
 
 type OmittedOption = (typeof OMITTED)[number];
 
-/** How an application writes the value of an option. */
+/** Maps the parsed type of an option to the type in which an application passes it. */
 type Written<T> = T extends readonly HostPort[]
   ? readonly string[]
   : T extends ConfigError | null
@@ -58,8 +58,8 @@ export interface ClusterOptions {
   readonly discover: string | readonly string[] | (() => Promise<readonly string[]>);
   /**
    * At least 32 random characters, with which the replicas authenticate each other and encrypt
-   * their traffic. A second line can hold another secret. Required unless the node has
-   * `peerSecretFile` or peer certificates, or listens only on loopback.
+   * their traffic. To rotate the secret, put another one on a second line. This option is required
+   * unless the node has `peerSecretFile` or peer certificates, or listens only on loopback.
    */
   readonly secret?: string | undefined;
   /**
@@ -125,14 +125,17 @@ export interface MemberPlan {
   readonly isTemporary: boolean;
 }
 
-/** The ids of a single member are derived from this URL, as in `raftkv server`. */
+/**
+ * A single-member cluster derives its member id and cluster id from this URL, as in
+ * `raftkv server`.
+ */
 const LONE_PEER_URL = 'http://localhost:2380';
 
 /** @throws ConfigError */
 export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
   const { name, initialCluster, advertisePeerUrls, cluster, ...others } = options;
   requireKnown(others);
-  // The log would outlive the temporary data that it belongs to.
+  // Without `dataDir` the data is temporary, and a Raft log in `walDir` would outlive it.
   if (others.walDir !== undefined && others.dataDir === undefined) {
     throw new ConfigError('walDir needs dataDir; set both, or neither');
   }
@@ -185,7 +188,7 @@ function replicaConfig(cluster: ClusterOptions, given: GivenByProgram): LoadedCo
   return programConfig(values, nameInCluster, { peerSecret: secret, hasDiscoverFunction });
 }
 
-/** The names that differ from those in ServerConfig. */
+/** The options whose names in NodeOptions differ from their names in ServerConfig. */
 const NAMES: Partial<Record<OptionKey, string>> = {
   initialAdvertisePeerUrls: 'advertisePeerUrls',
   join: 'cluster.discover',

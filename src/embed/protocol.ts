@@ -18,8 +18,8 @@ export const STATE_INTERVAL_MS = 1_000;
 export const NO_CALL = 0;
 
 /**
- * A unary method that only nodes can call. The request is the target in UTF-8, or empty. The
- * response is null or a PackedError, in JSON.
+ * A unary method that only nodes can call. The request is the id or name of the new leader in
+ * UTF-8, or is empty to let the member choose. The response is null or a PackedError, in JSON.
  */
 export const TRANSFER_LEADERSHIP = '/raftkv.Node/TransferLeadership';
 
@@ -41,7 +41,7 @@ export interface CallHead {
 export type NodeHead =
   | CallHead
   | { readonly kind: 'halfClose' | 'cancel' }
-  /** The sender is a command of `raftkv`, which never takes the member over. */
+  /** The sender is the `raftkv` command-line tool, which never takes the member over. */
   | { readonly kind: 'command' }
   /** The node closes its coordinators, and will then disconnect. */
   | { readonly kind: 'closing' }
@@ -87,14 +87,16 @@ export type LogLevel = 'debug' | 'info' | 'warn' | 'error' | 'fatal';
 
 export interface LogLine {
   readonly level: LogLevel;
-  /** Includes the arguments of all `child` calls. */
+  /**
+   * The fields of the log line, including those that were passed to the logger's `child` method.
+   */
   readonly fields: Record<string, unknown>;
   /** The fields whose values are errors. */
   readonly errors: Record<string, PackedError>;
   readonly message: string;
 }
 
-/** Messages from the thread to the thread that has started it. */
+/** Messages from the member's worker thread to the application's thread. */
 export type FromThread =
   | { readonly kind: 'log'; readonly line: LogLine }
   /** Asks for a call of `cluster.discover`. */

@@ -10,14 +10,14 @@ interface SharedNode<Node> {
 }
 
 /**
- * The open nodes by data directory. Global, because development servers evaluate modules again
- * after each edit.
+ * The key of the global map from data directories to open nodes. The map is global because
+ * development servers evaluate modules again after each edit.
  */
 const NODES = Symbol.for('raftkv.nodes');
 
 /**
  * Returns the open node of the data directory, or starts one.
- * @param start the node must abort `stopped` when it fails or begins to close
+ * @param start starts a node, which must abort `stopped` when it fails or begins to close
  * @throws ConfigError if the open node has other options, the error of `start`, or the reason of
  *   `signal`
  */
@@ -50,9 +50,10 @@ export async function shareNode<Node>(
 const SECRET = /secret/i;
 
 /**
- * Checks that a node asks for the member that already runs in its data directory.
+ * Checks that a node's options match those of the member that already runs in its data directory.
  * @param version the protocol version of that member
- * @throws ConfigError for another version, or one that names each option that differs
+ * @throws ConfigError if the protocol versions or the options differ. The error names each option
+ *   that differs
  */
 export function requireSameMember(
   own: SharedNodeOptions,

@@ -25,8 +25,8 @@ export interface NodeStatus {
   /** The Raft term. It increases with each election. */
   readonly term: number;
   /**
-   * The member has failed, the node is closed, another process is taking the member over, or the
-   * process with the member has not answered for three seconds.
+   * True if the member has failed, the node is closed, another process is taking the member over,
+   * or the process that runs the member has not answered for three seconds.
    */
   readonly isStopped: boolean;
   /** The id of the leader, or null if the member knows no leader. */
@@ -58,7 +58,10 @@ export interface LeaderChange {
 
 /** The argument of the event `membership`. */
 export interface MembershipChange {
-  /** A replica is added as a learner. `promote` gives it a vote, and `demote` takes it away. */
+  /**
+   * What has changed. `add` adds a replica as a learner, `promote` makes a learner a voter, and
+   * `demote` makes a voter a learner.
+   */
   readonly kind: 'add' | 'promote' | 'demote' | 'remove';
   /** The id of the member that has changed: 16 hexadecimal digits. */
   readonly id: string;

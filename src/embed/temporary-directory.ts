@@ -1,7 +1,9 @@
 /*
- * The data directory of a replica without `dataDir`. Its processes find it by its name.
+ * The data directory of a replica without `dataDir`. All processes of the replica derive the same
+ * path from their options.
  *
- * Invariant: its files stay as long as the cluster may depend on them (docs/design/embedding.md).
+ * Invariant: the directory's files stay as long as the cluster may depend on them
+ * (docs/design/embedding.md).
  */
 import { createHash, randomBytes } from 'node:crypto';
 import { readdirSync } from 'node:fs';
@@ -72,7 +74,7 @@ function lockFolder(dataDir: string): string {
 /** @throws ConfigError if the parent directory is not private, or cannot be created */
 export async function prepareTemporaryDirectory(dataDir: string): Promise<void> {
   const parent = dirname(dataDir);
-  // The check below reports a failure.
+  // Ignore a failure here, because the check below reports it.
   await mkdir(parent, { mode: 0o700 }).catch(() => undefined);
   if (makePrivate(parent)) return;
   throw new ConfigError(
@@ -97,11 +99,13 @@ export async function removeTemporaryDirectory(
     else if (path !== lockFolder(dataDir)) await rm(path, { recursive: true });
   }
   if (kept.length > 0) return kept;
-  // Rename the directory atomically, because another process may recreate it at any time.
+  // Rename the directory before deleting it. Another process may start to use the original path at
+  // any time, and a rename is atomic.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
   await rename(dataDir, removed).then(
     () => rm(removed, { recursive: true, maxRetries: 3 }),
-    // Windows does not move a directory with an open file. Only the lock remains there.
+    // Windows cannot rename a directory that contains an open file. The directory then stays, with
+    // nothing but the lock in it.
     () => undefined,
   );
   return [];

@@ -3,7 +3,7 @@ import { emitProcessWarning, LimitedLog, type Logger, silentLogger } from '../li
 /** Each message is emitted at most once per this interval. */
 const QUIET_MS = 10 * 60_000;
 
-/** Routine warnings that any deploy, load spike or client of a port can cause. Not emitted. */
+/** These warnings are not emitted, because any deploy, load spike or client can cause them. */
 const ROUTINE = new Set([
   'aborted a snapshot transfer',
   'apply request took too long',

@@ -57,7 +57,8 @@ export abstract class Call implements CallContext, SendingCall {
   isOver = false;
   /** Received bytes that have not been returned to the client's flow control window yet. */
   unacknowledgedBytes = 0;
-  // See RequestProgress. Declared, so that all calls have the same shape for V8.
+  // The fields of RequestProgress. They are declared up front, so that all calls have the same
+  // hidden class in V8.
   logIndex: number | undefined;
   confirmedAt: number | undefined;
   appliedAt: number | undefined;
@@ -101,7 +102,10 @@ export abstract class Call implements CallContext, SendingCall {
     return this.deadline === Infinity ? Infinity : this.deadline - performance.now();
   }
 
-  /** Whether the call may still be executed. Charging the memory budget can cancel the call. */
+  /**
+   * Whether the call may still be executed. Any allocation that is charged to the memory budget can
+   * cause the call to be cancelled.
+   */
   protected get isLive(): boolean {
     return !this.budget.isCancelled;
   }
@@ -138,8 +142,8 @@ export abstract class Call implements CallContext, SendingCall {
     };
     return new MessageReader(onLength, (flag, bytes) => {
       if (!this.isLive) return;
-      // The limit applies to all messages of a frame together, because they may be handled in one
-      // turn.
+      // Limit the total decompressed size of all messages in a frame, because they may all be
+      // handled in one event loop turn.
       const maxBytes = Math.max(1, this.connection.limit.bytes - this.#inflatedBytes);
       const message = decompressed(flag, this.head.encoding, bytes, maxBytes);
       if (!Buffer.isBuffer(message)) return this.failWith(message);
@@ -176,14 +180,17 @@ export abstract class Call implements CallContext, SendingCall {
    */
   abstract readonly canBeRejected: boolean;
   abstract readonly isStream: boolean;
-  /** The size of a complete message that the handler does not have yet. */
+  /** The size of a complete message that has not been passed to the handler yet. */
   protected abstract readonly waitingBytes: number;
   protected abstract onMessage(message: Buffer): void;
   /** The client has half-closed the stream, and all messages were complete. */
   protected abstract onRequestEnd(): void;
   /** Notifies the handler, once, that the client no longer waits. */
   protected abstract notifyCancelled(): void;
-  /** Called when the server stops. Ends the call if it waits for an event. */
+  /**
+   * Called when the server stops. Ends the call if it is waiting for an event, and so might never
+   * end by itself.
+   */
   abstract drain(status: CallStatus): void;
   abstract onFlushed(): void;
 
@@ -192,7 +199,7 @@ export abstract class Call implements CallContext, SendingCall {
   }
 
   onDeadline(): void {
-    // The client has not read the reply in time.
+    // If the call is already over, its reply is still queued because the client has not read it.
     if (this.isOver) this.connection.reset(this, ErrorCode.CANCEL);
     else this.failWith(DEADLINE_PASSED);
   }
@@ -222,8 +229,8 @@ export abstract class Call implements CallContext, SendingCall {
         'cancelling a call failed unexpectedly',
       );
     }
-    // Drop the headers, because the handler may keep the call for a while and its memory is no
-    // longer charged.
+    // Drop the headers. The handler may keep a reference to the call for a while, although the
+    // call's memory is no longer charged to the budget.
     this.head = NO_HEADERS;
   }
 

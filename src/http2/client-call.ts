@@ -103,8 +103,8 @@ export class ClientCall implements SendingCall {
   }
 
   onDeadline(): void {
-    // If the process was suspended or busy, the reply may be waiting to be read. Node.js reads it
-    // before it runs setImmediate callbacks.
+    // Do not fail the call yet. If the process was suspended or busy, the reply may already be in
+    // the socket, and Node.js reads it before it runs setImmediate callbacks.
     setImmediate(() =>
       this.end({ code: Status.DEADLINE_EXCEEDED, message: 'no response in time' }),
     );

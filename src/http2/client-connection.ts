@@ -110,8 +110,8 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
   }
 
   /**
-   * Pings a silent server, and closes the connection if it does not answer. Returns when to call
-   * this again.
+   * Pings a silent server, and closes the connection if the server does not answer. Returns the
+   * time at which this method must be called again.
    */
   check(now: number): number {
     if (this.#pingedAt > 0) {

@@ -4,7 +4,7 @@ import { ConnectionError, ErrorCode } from './frames.js';
 const BURST = 32_768;
 const PER_SECOND = 1_000;
 
-/** A token bucket that closes connections which send too many useless frames. */
+/** A token bucket that closes a connection if the other end sends too many useless frames. */
 export class FloodGuard {
   #left = BURST;
   #at = 0;
@@ -36,7 +36,7 @@ const IDLE_MS = 2 * 60 * 60 * 1000;
  */
 export class PingPolicy {
   #strikes = 0;
-  /** Clock reading (ms). */
+  /** When the last ping arrived (monotonic time in ms). */
   #lastAt = -Infinity;
 
   constructor(private readonly minTimeMs: number) {}

@@ -60,8 +60,8 @@ const LARGEST_FRAME_BYTES = 2 ** 24 - 1;
 export const DEFAULT_WINDOW = 65_535;
 export const MAX_WINDOW = 2 ** 31 - 1;
 /**
- * A receiver extends the window of a connection at least this often. On a slow link, this shows the
- * sender that its data arrives.
+ * A receiver extends the connection window each time it has received this many bytes. On a slow
+ * link, these updates show the sender that its data is arriving.
  */
 export const WINDOW_UPDATE_BYTES = 64 * 1024;
 

@@ -10,8 +10,8 @@ export const MAX_HEADER_LIST_BYTES = 64 * 1024;
 /** The limit for one encoded header block. */
 const MAX_BLOCK_BYTES = 64 * 1024;
 /**
- * The maximum number of cached header blocks. A client that calls ten methods with the same
- * metadata needs ten.
+ * The maximum number of cached header blocks. A client needs one for each combination of method and
+ * metadata that it uses.
  */
 const MAX_CACHED_BLOCKS = 64;
 /**
@@ -43,7 +43,8 @@ export class HeaderBlocks<H extends Head> {
   #cacheGeneration = 0;
   #cachedBytes = 0;
   /**
-   * The most recent cache hit. Building a cache key for each call would cost 5 % of the throughput.
+   * The most recent cache hit. It is checked first, because building a cache key for each call
+   * would cost 5 % of the throughput.
    */
   #lastKey = '';
   #lastHead: H | null = null;

@@ -14,13 +14,13 @@ export class HpackDecoder {
   readonly #limitBytes: number;
   readonly #table = new DynamicTable();
   /**
-   * Changes whenever the dynamic table changes. Equal blocks have equal fields while it stays the
-   * same.
+   * A counter that changes whenever the dynamic table changes. As long as it stays the same, equal
+   * blocks decode to equal fields.
    */
   generation = 0;
   /**
-   * Whether the fields of the last block exceeded the limit. `decode` has omitted the fields beyond
-   * it.
+   * Whether the fields of the last block exceeded the size limit. If so, `decode` has omitted the
+   * fields beyond the limit.
    */
   isTooLarge = false;
   #block: Buffer = Buffer.alloc(0);

@@ -76,7 +76,8 @@ export class IncomingFrames<H extends Head> {
         this.#take(type, flags, streamId, bytes, start, end);
       } catch (thrown) {
         if (!(thrown instanceof StreamError)) throw thrown;
-        // A client can also make the server reset its calls (CVE-2025-8671).
+        // Count stream errors too, because a client can flood the server by provoking it to reset
+        // streams (CVE-2025-8671).
         this.guard.onUselessFrame(
           thrown.errorCode === ErrorCode.REFUSED_STREAM ? 1 : STREAM_ERROR_COST,
         );
@@ -259,7 +260,10 @@ export type OnFrame = (
   end: number,
 ) => void;
 
-/** Reading the clock after each small frame would cost 3 % of the throughput. */
+/**
+ * The time slice is checked only once per this many bytes, because reading the clock after each
+ * small frame would cost 3 % of the throughput.
+ */
 const BYTES_PER_CHECK = 256;
 
 /** Masks the reserved high bit of a stream id. */
@@ -330,8 +334,8 @@ export class FrameReader {
   }
 
   /**
-   * Completes the incomplete frame, if there is one. Returns the position after its data in the
-   * chunk.
+   * Continues an incomplete frame, if there is one, with bytes from `chunk`. Returns the position
+   * of the first byte in `chunk` that it has not used.
    */
   #complete(chunk: Buffer, from: number): number {
     let at = from;

@@ -10,7 +10,7 @@ import {
 } from './frames.js';
 
 const BLOCK_BYTES = 64 * 1024;
-/** A block with less free space is not used again. */
+/** A block with less free space than this is not used again. */
 const MIN_LEFT_BYTES = 4 * 1024;
 const MAX_SPARE_BLOCKS = 16;
 
@@ -101,8 +101,8 @@ export class Output {
     const from = this.#from;
     if (block.free > from && !this.#stream.destroyed && this.#stream.writable) {
       const frames = block.bytes.subarray(from, block.free);
-      // Copy small writes, so that a few bytes that a client does not read cannot retain a whole
-      // block.
+      // Copy small writes that the stream must buffer. Otherwise a few bytes that the client does
+      // not read would keep a whole block in memory.
       const isCopied = this.#stream.writableLength > 0 && frames.length < MIN_LEFT_BYTES;
       this.#stream.write(isCopied ? Buffer.from(frames) : frames);
       // If the socket has buffered nothing, the operating system has copied the bytes, and the

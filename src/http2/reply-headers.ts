@@ -51,7 +51,8 @@ const HEADERS_NOT_INDEXED = Buffer.concat([
   literal(NOT_INDEXED, ACCEPT_NAME, ACCEPT),
 ]);
 /**
- * The same headers as table references, before and after `grpc-status: 0` was added to the table.
+ * The same headers as references to the dynamic table. Adding `grpc-status: 0` to the table shifts
+ * the indexes, so there is one version for before that and one for after.
  */
 const HEADERS_NEWEST = Buffer.from([STATUS_200, NEWEST + 1, NEWEST]);
 const HEADERS_BEFORE_STATUS = Buffer.from([STATUS_200, NEWEST + 2, NEWEST + 1]);
@@ -99,7 +100,8 @@ export class ReplyHeaders implements MessageHeaders {
   /** The trailers of a reply. They come after the last message. @param status null means success */
   trailers(status: CallStatus | null): Buffer {
     if (status) return this.#block(failureTrailers(status));
-    // The references above assume that grpc-status is added to the table after the headers.
+    // Do not add grpc-status to the table before the headers are in it, because the constant table
+    // references above assume that order.
     if (this.#tableBytes < TABLE_BYTES || !this.#hasHeaders) return this.#block(OK_NOT_INDEXED);
     if (this.#hasOk) return OK_NEWEST;
     this.#hasOk = true;

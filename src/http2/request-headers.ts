@@ -150,8 +150,8 @@ const AUTHORITY_NAME = 0x01;
 const PATH_NAME = 0x04;
 
 /**
- * Encodes the headers of a call. They do not use the dynamic table, because new calls are rare.
- * Frequent messages share one streaming call.
+ * Encodes the headers of a call. It does not use the dynamic table, which would save little: new
+ * calls are rare, because frequent messages share one streaming call.
  *
  * @param timeoutMs Infinity for no deadline
  */

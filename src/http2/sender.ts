@@ -219,8 +219,8 @@ export class Sender {
   }
 
   /**
-   * Writes the headers, unless they were already written. A client must open its streams in the
-   * order of their ids.
+   * Writes the headers, unless they were already written. A client calls this as soon as it opens a
+   * call, because HTTP/2 requires streams to be opened in the order of their ids.
    */
   begin(call: SendingCall): void {
     if (call.outgoing.hasSentHeaders) return;
@@ -261,8 +261,8 @@ function messagePrefix(message: Uint8Array): Buffer {
 }
 
 /**
- * Smaller messages are concatenated when they are queued, because each Buffer object takes about
- * 100 bytes.
+ * Messages below this size are concatenated when they are queued, because each Buffer object has an
+ * overhead of about 100 bytes.
  */
 const MIN_PART_BYTES = 1024;
 const MAX_JOINED_BYTES = 4 * 1024;

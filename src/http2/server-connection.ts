@@ -40,8 +40,8 @@ import { StreamCall } from './stream-call.js';
 import { UnaryCall } from './unary-call.js';
 
 /**
- * The flow control window of a connection. It is large, because the member cannot measure how long
- * a request has waited in its client.
+ * The flow control window of a connection. It is large so that requests do not queue up in the
+ * client, where the member cannot measure how long they have waited.
  */
 const CONNECTION_WINDOW_BYTES = 16 * 1024 * 1024;
 /** A client that sends no SETTINGS within this time is disconnected. */
@@ -54,15 +54,15 @@ const LINGER_MS = 1_000;
 /** The memory that a waiting chunk of input needs besides its bytes. */
 const CHUNK_BYTES = 256;
 /**
- * A connection floods the member if it has opened this many calls since its input began to wait,
- * and this much more input follows.
+ * A connection counts as flooding the member if it has opened more than FLOOD_CALLS calls since its
+ * input began to queue up, and more than FLOOD_BYTES are still unread.
  */
 const FLOOD_CALLS = 32;
 const FLOOD_BYTES = 8 * 1024;
 
 const EMPTY = Buffer.alloc(0);
 
-/** The message size limit for callers on the peer port that have not introduced themselves. */
+/** The message size limit for callers on the peer port that have not authenticated yet. */
 const UNAUTHENTICATED_LIMIT = new ReceiveLimit(0);
 
 /**
@@ -103,7 +103,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   #input = new Fifo<{ bytes: Buffer; readonly receivedAt: number }>();
   /** The memory of that input, without the chunk that is being read. */
   #unreadBytes = 0;
-  /** `#lastId` when input began to wait, and the owner in whose turns it is read. */
+  /**
+   * The value of `#lastId` when input began to queue up, and the owner under which the scheduler
+   * has queued the task that reads this input.
+   */
   #idBeforeBacklog = 0;
   #scheduledAs = MEMBER;
   /** Reads the rest of an interrupted frame. It must run before `#input` is read. */
@@ -262,22 +265,26 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
 
   // For the calls
 
-  /** Whether there is enough memory to begin or continue a read whose reply has this size. */
+  /**
+   * Whether there is enough memory to begin or continue a read request with a reply of this size.
+   */
   hasRoom(bytes: number): boolean {
     return !this.memory.isSlow(this.sender.queuedReplyBytes) && this.memory.hasRoom(bytes);
   }
 
   /**
-   * Whether streams should send less. Their queued bytes do not slow down reads, because a client
-   * may wait for a reply before it reads its events.
+   * Whether streams should send less. Unlike `hasRoom`, this counts the bytes queued for streams.
+   * Those bytes must not hold up read requests, because a client may wait for the reply to a read
+   * before it consumes its watch events.
    */
   get isSlow(): boolean {
     return this.memory.isSlow(this.sender.queuedBytes);
   }
 
   /**
-   * Called for a request that arrives in parts. A client may interleave many large requests before
-   * the first one is complete, which needs more memory than an unauthenticated client is allowed.
+   * Authenticates the client from the headers of a request that arrives in parts. This cannot wait
+   * for a complete request, because a client may interleave many large requests, which together
+   * need more memory than an unauthenticated client may use.
    */
   authenticateEarly(call: UnaryContext): void {
     if (this.memory.isAuthenticated) return;
@@ -334,8 +341,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   // Input from the client
 
   /**
-   * Keeps receiving while earlier input waits, because the time that a request spends in the socket
-   * cannot be measured. An overloaded member would answer such a request after its deadline.
+   * Accepts input even while earlier input is still queued. The time that a request spends in the
+   * socket cannot be measured, so an overloaded member that left requests there would not notice
+   * that their deadlines have passed.
    */
   #onChunk(bytes: Buffer): void {
     if (this.#isClosed) return;
@@ -377,13 +385,16 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (mayReceive && this.#stream.isPaused()) this.#stream.resume();
     this.#countMemory();
     if (!this.#hasInput || memory.owner === this.#scheduledAs) return this.#hasInput;
-    // The client has authenticated, so the rest is read in the turns of its user.
+    // The client has authenticated meanwhile, so schedule the remaining input under its user.
     this.#scheduledAs = memory.owner;
     memory.budget.scheduler.defer(memory.budget.workClass, memory.owner, this.#readInput);
     return false;
   };
 
-  /** A pending write can keep a closed connection in memory, where nothing is charged for it. */
+  /**
+   * Frees the queued input. A pending write can keep a closed connection in memory, and its input
+   * would no longer be charged to the budget.
+   */
   #discardInput(): void {
     this.#input = new Fifo();
     this.#unreadBytes = 0;
@@ -553,7 +564,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const { sentFrames } = this.sender;
     const hasSent = sentFrames !== this.#sentFramesAtPing;
     this.#sentFramesAtPing = sentFrames;
-    // grpc-go also sends pings to measure the bandwidth while it receives.
+    // A ping is not useless if we have sent data since the last one, because grpc-go pings while it
+    // receives data, to measure the bandwidth.
     if (!hasSent) this.#frames.guard.onUselessFrame();
     this.#pingPolicy?.onPing(performance.now(), hasSent, this.#calls.size > 0);
     this.#control.pingAck(payload);

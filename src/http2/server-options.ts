@@ -24,8 +24,8 @@ export interface GrpcServerOptions {
   /** The budget to which the clients' memory is charged. It may be shared with other servers. */
   readonly budget?: MemoryBudget;
   /**
-   * For the peer port. Until a handler has authenticated a caller, the caller is charged to
-   * `budget` and may send only small messages. From then on it is charged to this budget.
+   * The memory budget for authenticated callers on the peer port. Until a handler has authenticated
+   * a caller, the caller is charged to `budget` and may send only small messages.
    */
   readonly memberBudget?: MemoryBudget | null;
   /** Calls that one connection may have open at a time. */

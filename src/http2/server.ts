@@ -23,8 +23,8 @@ const WINDOW_BYTES = 256 * 1024;
 const MAX_CONCURRENT_STREAMS = 32_768;
 
 /**
- * How often deadlines and timeouts are checked. Clients measure the deadlines of their calls
- * themselves.
+ * How often deadlines and timeouts are checked. The check need not be precise, because clients
+ * enforce the deadlines of their calls themselves.
  */
 const CHECK_INTERVAL_MS = 100;
 

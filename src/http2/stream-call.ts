@@ -20,7 +20,7 @@ export class StreamCall extends Call implements ServerStream {
   #isWaiting = false;
   /** Set while the stream waits for room in the budget. */
   #stopWaiting: (() => void) | null = null;
-  /** `hasRoom` has promised room for a large message. */
+  /** Whether the last call of `hasRoom` promised room for a large message. */
   #hadRoom = false;
   protected readonly waitingBytes = 0;
 

@@ -15,7 +15,7 @@ import type { RequestHead } from './request-headers.js';
 /** A call with one request and one reply. */
 export class UnaryCall extends Call implements UnaryContext {
   readonly isStream = false;
-  /** The request, until the client has half-closed the stream. */
+  /** Holds the request until the client half-closes the stream. */
   #request: Buffer | null = null;
   #hasBegun = false;
   #onCancel: (() => void) | null = null;

@@ -24,7 +24,9 @@ export interface Alarm {
   readonly isAutomatic: boolean;
 }
 
-/** An etcdserverpb.AlarmRequest. Its numbers may be unknown to this version. */
+/**
+ * An etcdserverpb.AlarmRequest. Its action and type may be values that this version does not know.
+ */
 export interface AlarmRequest {
   readonly action: number;
   readonly memberId: bigint;
@@ -155,7 +157,8 @@ export class AlarmTable {
       if (known === null) this.#set(alarm, encodeAlarmRecord(alarm));
       return encodeAlarms([alarm]);
     }
-    // A member does not clear alarms that an operator must disarm.
+    // An automatic request, which a member sends itself, can clear only an automatic alarm. An
+    // operator can clear any alarm.
     const mayClear =
       action === AlarmAction.deactivate && known !== null && (known.isAutomatic || !isAutomatic);
     if (mayClear) this.#set(known, null);

@@ -28,8 +28,8 @@ export interface Span {
 const MOD_REVISION = fieldTag(3, VARINT);
 
 /**
- * The history of all changes, for watches. Complete from the compact revision on. Reads below the
- * compact revision are rejected, even if the changes have not been removed yet.
+ * The history of all changes, for watches. It is complete from the compact revision on. Reads below
+ * the compact revision are rejected, even if the changes have not been removed yet.
  */
 export class ChangeLog {
   /** See `hold`. */
@@ -77,8 +77,8 @@ export class ChangeLog {
     const { records } = this.mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
-      // A backup that was restored with --bump-revision starts with a compact revision that has no
-      // changes.
+      // The compact revision may have no changes, because a backup that was restored with
+      // --bump-revision starts at such a revision.
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;
@@ -149,8 +149,8 @@ export class ChangeLog {
   }
 
   /**
-   * The encoded KeyValue of `key` before `revision`. Null: the key did not exist, or the history is
-   * compacted.
+   * Returns the encoded KeyValue of `key` before `revision`, or null if the key did not exist then
+   * or that part of the history is compacted.
    */
   before(key: KeyString, revision: number): Buffer | null {
     if (!this.reachesBefore(revision)) return null;

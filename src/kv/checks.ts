@@ -61,7 +61,7 @@ export function checkDeleteRange(request: DeleteRangeRequest): void {
  * @param maxOps the maximum number of conditions, and of operations in each branch. A nested
  *   transaction gets this limit minus the operation count of its parent
  * @throws KvError KV_TOO_MANY_OPERATIONS, KV_KEY_NOT_FOUND (an empty operation), KV_DUPLICATE_KEY,
- *   and what the checks above throw
+ *   and the errors of checkRange, checkPut and checkDeleteRange
  */
 export function checkTxn(request: TxnRequest, maxOps: number): void {
   checkOperations(request, maxOps);
@@ -70,11 +70,11 @@ export function checkTxn(request: TxnRequest, maxOps: number): void {
 }
 
 /**
- * Including its nested transactions, a transaction may contain up to `maxOps` times this factor
- * conditions and operations.
+ * The total number of conditions and operations in a transaction, including its nested
+ * transactions, is limited to `maxOps` multiplied by this factor.
  */
 const NESTED_OPS_FACTOR = 128;
-/** The tag and the length of an empty message. */
+/** The smallest encoded operation is an empty message, which has only a tag and a length. */
 const MIN_OPERATION_BYTES = 2;
 const COMPARE = fieldTag(1, DELIMITED);
 const SUCCESS = fieldTag(2, DELIMITED);
@@ -117,7 +117,10 @@ export function checkEncodedTxn(encoded: Uint8Array, maxOps: number): void {
   txn.read(new WireReader(encoded));
 }
 
-/** False in the common case of one operation, which needs no further check. */
+/**
+ * Whether a branch could change the same key twice. False in the common case of a single operation,
+ * which then needs no check for duplicate keys.
+ */
 function mayRepeatKeys(operations: readonly RequestOp[]): boolean {
   return operations.length > 1 || operations[0]?.request?.case === 'requestTxn';
 }
@@ -197,8 +200,8 @@ class BranchChanges {
   }
 
   /**
-   * Adds the changes of a nested transaction. As in etcd, it may delete a key that an earlier
-   * nested transaction puts.
+   * Adds the changes of a nested transaction. As in etcd, a nested transaction is allowed to delete
+   * a key that an earlier nested transaction puts.
    *
    * @param nested must not be used afterwards
    * @throws KvError KV_DUPLICATE_KEY

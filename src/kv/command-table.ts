@@ -12,14 +12,14 @@ interface CommandDescription {
   /** The name of the command in etcd's metrics. */
   readonly metricName: string;
   /**
-   * The messages that the command carries. test/kv/command-fields.txt states the version of each
-   * field.
+   * The messages that the command carries. test/kv/command-fields.txt lists the command version
+   * that introduced each of their fields.
    */
   readonly requests: readonly MessageType<unknown>[];
   /**
-   * When the state machine refuses the command: during the alarm CORRUPT, during the alarm NOSPACE,
-   * or during a restore, which would discard the change. Changing this list requires a new command
-   * version.
+   * The situations in which the state machine refuses the command: during the alarm CORRUPT, during
+   * the alarm NOSPACE, or during a restore, which would discard the change. Changing this list
+   * requires a new command version.
    */
   readonly refusedDuring: readonly ('corrupt' | 'noSpace' | 'restore')[];
   /**
@@ -52,7 +52,8 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: true,
     changesMembers: false,
   },
-  // The alarm NOSPACE refuses only a transaction with a put; see `AlarmTable.admitTxn`.
+  // During the alarm NOSPACE, a transaction is refused only if it contains a put; see
+  // `AlarmTable.admitTxn`.
   [CommandKind.txn]: {
     version: 4,
     metricName: 'Txn',
@@ -141,7 +142,8 @@ export const COMMANDS: Readonly<Record<CommandKind, CommandDescription>> = {
     isSizeLimited: false,
     changesMembers: false,
   },
-  // The change has already taken effect in Raft, so the state machine must never refuse it.
+  // A membership change has already taken effect in Raft when it is applied, so the state machine
+  // must never refuse it.
   [CommandKind.changeMember]: {
     version: 4,
     metricName: 'ConfChange',

@@ -54,16 +54,25 @@ export const FIRST_COMMAND_VERSION = 4;
 
 const KINDS: ReadonlySet<number> = new Set(Object.values(CommandKind));
 
-/** A command. The member that proposed it recognizes it by its boot id and sequence. */
+/**
+ * A command in the log. The proposing member recognizes its own commands by `bootId` and
+ * `sequence`.
+ */
 export interface Command {
   readonly kind: CommandKind;
-  /** A random number that the proposing member draws at each start, below 2^48. */
+  /** A random number below 2^48 that the proposing member chooses each time it starts. */
   readonly bootId: number;
-  /** Increases with every command since the start of the member, below 2^53. */
+  /**
+   * A counter below 2^53 that increases with every command that the member proposes after it
+   * starts.
+   */
   readonly sequence: number;
   /** The encoded request as received from the client: PutRequest, DeleteRangeRequest, ... */
   readonly request: Buffer;
-  /** The authenticated user; null: not authenticated. Ignored while authentication is disabled. */
+  /**
+   * The authenticated user, or null if the caller is not authenticated. Ignored while
+   * authentication is disabled.
+   */
   readonly caller: Credentials | null;
 }
 
@@ -81,7 +90,7 @@ const CREDENTIALS_BYTES = 12;
 const TRUSTED_BIT = 0x40;
 const CREDENTIALS_BIT = 0x80;
 
-/** @param caller must have a revision */
+/** @param caller if it is a user, its auth revision must not be null */
 export function encodeCommand(
   kind: CommandKind,
   bootId: number,
@@ -111,9 +120,9 @@ export function encodeCommand(
 }
 
 /**
- * `request` is a view into `payload`.
+ * Decodes a command. The `request` of the result is a view into `payload`.
  *
- * @throws KvError KV_NOT_CAPABLE when the payload is no command that this build knows
+ * @throws KvError KV_NOT_CAPABLE when the payload is not a command that this build knows
  */
 export function decodeCommand(payload: Buffer): Command {
   if (payload.length < COMMAND_HEADER_BYTES) {

@@ -9,15 +9,15 @@ import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
  * `finished` is the last compact revision for which the scan is complete. It is stored with every
  * batch. After a crash, an incomplete scan starts again.
  *
- * Invariant: flushed <= finished <= the compact revision. No step removes anything while a read has
- * pinned a revision below the compact revision of its scan.
+ * Invariant: flushed <= finished <= the compact revision. A step removes nothing while a read has
+ * pinned a revision below the compact revision that the current scan works toward.
  */
 export class Compaction {
   /** The revision of the last compaction that is complete in the store. */
   flushed: number;
   /** The compact revision of the current scan. */
   #target = NEVER_COMPACTED;
-  /** Where the scan continues; null: no scan is running. */
+  /** The key at which the scan continues, or null if no scan is running. */
   #next: KeyString | null = null;
 
   constructor(
@@ -31,7 +31,7 @@ export class Compaction {
     return this.finished < this.mvcc.compactRevision;
   }
 
-  /** Called after a flush, with the value that `finished` had at its start. */
+  /** Called after a flush, with the value that `finished` had when the flush began. */
   onFlushed(finished: number): void {
     this.flushed = Math.max(this.flushed, finished);
   }

@@ -120,7 +120,7 @@ export function asKvError(error: unknown): KvError | null {
   return new KvError('KV_MALFORMED_REQUEST', `grpc: error unmarshalling request: ${error.message}`);
 }
 
-/** Contains no details, so that it does not reveal which keys exist. */
+/** The error contains no details, so that it does not reveal which keys exist. */
 export function permissionDenied(): KvError {
   return new KvError('KV_PERMISSION_DENIED', 'the user does not have permission for this request');
 }
@@ -156,8 +156,8 @@ export function authFailed(): KvError {
 }
 
 /**
- * The change would remove the last way to administer the cluster, or the permission contains no
- * keys.
+ * The error for a change that would remove the last way to administer the cluster, and for a
+ * permission whose key range is empty.
  */
 export function invalidAuthManagement(problem: string): KvError {
   return new KvError('KV_INVALID_AUTH_MANAGEMENT', problem);

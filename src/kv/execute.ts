@@ -108,7 +108,7 @@ export function execute(
       members.change(decodeMemberChange(request));
       return EMPTY_BODY;
     case CommandKind.auth:
-      // A caller that authenticates has no credentials yet.
+      // A login skips the permission check, because its caller has no credentials yet.
       if (request[0] !== AuthOperation.authenticate) permissions?.checkRoot();
       executeAuth(auth, request);
       if (request[0] !== AuthOperation.userDelete) return EMPTY_BODY;
@@ -151,7 +151,8 @@ export interface Position {
 }
 
 /**
- * The member that proposed the command has already chosen the id, and applied the minimum TTL.
+ * Grants a lease. The member that proposed the command has already chosen the lease id and raised
+ * the TTL to the minimum if necessary.
  *
  * @throws KvError KV_LEASE_NOT_FOUND for id 0, KV_LEASE_TTL_TOO_LARGE, KV_LEASE_EXISTS,
  *   KV_TOO_MANY_LEASES
@@ -191,8 +192,8 @@ function executeRevoke(
 }
 
 /**
- * Has no effect if the term has changed since the leader found that the lease had expired, or if
- * the id now belongs to a newer lease.
+ * Removes an expired lease. Does nothing if the term has changed since the leader detected the
+ * expiry, or if the id now belongs to a newer lease.
  */
 function executeExpire(
   mvcc: Mvcc,
@@ -207,8 +208,9 @@ function executeExpire(
 }
 
 /**
- * A checkpoint is ignored in the same cases as an expiry, because a later leader may have renewed
- * the lease.
+ * Records the remaining time of leases. A checkpoint is ignored if the term has changed since it
+ * was taken, because a later leader may have renewed the lease. It is also ignored if the id now
+ * belongs to a newer lease.
  */
 function executeCheckpoints(mvcc: Mvcc, request: Buffer, position: Position): Buffer {
   const { term, checkpoints } = LeaseCheckpoints.decode(request);
@@ -236,8 +238,8 @@ function* removeLease(mvcc: Mvcc, lease: StoredLease, budget: StepBudget): Steps
 }
 
 /**
- * Removes the leases of a deleted user that have no keys. Leases with keys remain, so that deleting
- * a user neither deletes a key nor releases a lock.
+ * After a user is deleted, removes each of the user's leases that has no keys. Leases with keys
+ * remain, so that deleting a user neither deletes a key nor releases a lock.
  */
 function* removeEmptyLeases(mvcc: Mvcc, userDelete: Buffer, budget: StepBudget): Steps<Buffer> {
   const { name } = AuthUserDeleteRequest.decode(userDelete);

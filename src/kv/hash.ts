@@ -38,7 +38,7 @@ export class HashRead {
   #isOpen = true;
 
   /**
-   * @param revision 0: the current one
+   * @param revision the last revision to include, or 0 for the current revision
    * @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
    */
   constructor(
@@ -52,7 +52,7 @@ export class HashRead {
 
   /**
    * Reads at most `maxChanges` more changes, and stops early when `slice` is over. Returns null if
-   * it must be called again. The call that returns the result also closes the read.
+   * the hash needs another step. The call that returns the result also closes the read.
    */
   step(maxChanges: number, slice?: Slice): KeySpaceHash | null {
     if (!this.#isOpen) throw new Error('the hash is complete or closed');
@@ -79,8 +79,8 @@ export class HashRead {
 
   /** @returns whether all changes of the key are in the hash */
   #visit(history: KeyHistory, budget: StepBudget): boolean {
-    // Compaction may have removed earlier changes since the last step, but never the first one that
-    // it keeps.
+    // Count from the first change that the compaction keeps. A compaction step may have removed
+    // earlier changes since the last call, but it never removes this one.
     const first = history.firstKept(this.#compactRevision);
     for (let position = first + this.#hashedChanges; position <= history.newest; position++) {
       const main = history.main(position);

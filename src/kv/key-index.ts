@@ -11,9 +11,9 @@ const FAN_OUT = 64;
 /** The memory that a key needs in addition to its own bytes. */
 export const KEY_BYTES = 120;
 /**
- * A deleted key needs as much memory as an existing one, but it is counted as less. A compaction
- * keeps the deletions at its own revision, and the alarm NOSPACE must be able to clear after all
- * keys were deleted and compacted.
+ * The memory that is counted for a deleted key. It is deliberately too low: a deleted key really
+ * needs as much as an existing one. A compaction keeps the deletions at its own revision, so with
+ * the real value the alarm NOSPACE might not clear even after all keys were deleted and compacted.
  */
 const DELETED_KEY_BYTES = 80;
 
@@ -133,8 +133,8 @@ function countBefore<V>(tree: BTree<KeyString, V>, key: KeyString): number {
 }
 
 /**
- * Visits the keys from `from` to `end`, until `visitor` returns true. `visitor` must count each key
- * in `budget`.
+ * Visits the keys from `from` to `end`, until `visitor` returns true. `visitor` must charge each
+ * key to `budget`.
  */
 export function* visitInSteps(
   index: KeyIndex,
@@ -159,8 +159,8 @@ export function* visitInSteps(
 const STRIDE = 5;
 
 /**
- * Below this length, arrays are copied to their exact size: most keys have few versions, and push()
- * reserves memory for many more.
+ * Below this length, an array grows by being copied into a new one of exactly the needed size. Most
+ * keys have few versions, and push() would reserve memory for many more.
  */
 const EXACT_GROWTH = 4 * STRIDE;
 
@@ -181,7 +181,7 @@ export class KeyHistory {
   #create: number;
   #version: number;
   #bytes: number;
-  /** All changes but the newest. An array needs the least memory while it is short. */
+  /** All changes but the newest. A short list is a plain array, which needs the least memory. */
   #older: number[] | ChunkedNumbers | null = null;
 
   /** @param bytes size of the record of the change */
@@ -288,9 +288,10 @@ export class KeyHistory {
   }
 
   /**
-   * The first position that a compaction at `revision` keeps; `newest + 1` if it keeps none. This
-   * is the newest change at or before `revision`, unless it is a deletion. But all changes at
-   * `revision` itself are kept, because watches can start there.
+   * Returns the position of the oldest change that a compaction at `revision` keeps, or
+   * `newest + 1` if it keeps none. A compaction keeps the newest change at or before `revision`,
+   * unless that change is a deletion. It also keeps all changes at `revision` itself, even
+   * deletions, because a watch can start there.
    */
   firstKept(revision: number): number {
     let kept = this.positionAt(revision);

@@ -4,11 +4,11 @@ import { compareKeys, exclusiveEnd, type KeyRange, type KeyString, NO_END } from
 /**
  * A set of keys, made of ranges. Overlapping and adjacent ranges are merged.
  *
- * Invariant: no range is empty, and no two overlap or touch. So a range is covered only if a single
- * one contains it.
+ * Invariant: no range is empty, and no two overlap or touch. So the set covers a given range only
+ * if a single one of its ranges contains all of it.
  */
 export class KeySet {
-  /** The exclusive end of each range, by its start. */
+  /** Maps the start of each range to its exclusive end. */
   #ends = new BTree<KeyString, KeyString>(undefined, compareKeys);
 
   constructor(ranges: readonly KeyRange[] = []) {

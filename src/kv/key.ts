@@ -22,7 +22,8 @@ export function keyToBytes(key: KeyString): Buffer {
 export const FROM_KEY: KeyString = '\0';
 
 /**
- * The exclusive end of the range that `key` and `range_end` of a request describe; null: no end.
+ * Returns the exclusive end of the range that `key` and `range_end` of a request describe, or null
+ * if the range has no end.
  */
 export function exclusiveEnd(key: KeyString, rangeEnd: KeyString): KeyString | null {
   if (rangeEnd === '') return keyAfter(key);

@@ -21,9 +21,14 @@ export interface LeaseRecord {
   /** The index of the entry that granted the lease. The same id can be granted again later. */
   readonly grantIndex: number;
   readonly ttlSeconds: number;
-  /** The remaining time at the last checkpoint, below the TTL. 0: there is no checkpoint. */
+  /**
+   * The remaining time at the last checkpoint, which is less than the TTL, or 0 if there is no
+   * checkpoint.
+   */
   readonly remainingSeconds: number;
-  /** The user who has granted the lease. Empty if there is none: see docs/design/overload.md. */
+  /**
+   * The user who granted the lease. Empty if the lease has no owner; see docs/design/overload.md.
+   */
   readonly owner: string;
 }
 
@@ -107,7 +112,10 @@ interface Reattachment {
 export const LEASE_MEMORY_BYTES = 400;
 export const ATTACHED_KEY_BYTES = 60;
 
-/** This many keys are reattached without yielding, so that reads of leases rarely have to wait. */
+/**
+ * Up to this many keys are always reattached in one step. Reads of leases must wait while a
+ * reattachment is spread over several steps, and this makes that rare.
+ */
 const KEYS_AT_ONCE = 1000;
 
 const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
@@ -117,8 +125,8 @@ const WRITE_BYTES = LEASE_KEY_BYTES + CONTENT_BYTES;
  * removes it.
  *
  * The attached keys change in commit(), so that reads do not see the changes of a command that is
- * still being applied. rollback() discards them. It does not undo the grant or the removal of a
- * lease, because these commands change nothing when they fail.
+ * still being applied. rollback() discards those changes. It does not undo the grant or the removal
+ * of a lease, because these commands change nothing when they fail.
  *
  * Invariant: a key is attached to at most one lease, and that lease exists. A key is in `keys` of a
  * lease exactly if #leaseByKey maps it to that lease.

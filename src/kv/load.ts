@@ -42,7 +42,10 @@ export function stateWrite(state: StateRecord): KvWrite {
   return { table: 'meta', key: STATE_KEY, value: StateRecord.encode(state) };
 }
 
-/** Reads the state record with a scan, because only a scan detects a missing or outdated record. */
+/**
+ * Reads the state record. Uses `scan` instead of `get`, because only a scan detects a missing or
+ * outdated record.
+ */
 export async function loadState(store: Pick<KvStore, 'scan'>): Promise<StateRecord> {
   const [state = FRESH_STATE] = await loadTable(store, 'meta', (_key, record) =>
     StateRecord.decode(record),

@@ -92,8 +92,8 @@ export function encodeTombstone(id: bigint): Buffer {
 }
 
 /**
- * A membership change. It is the command for the state machine; the same log entry contains the new
- * voters.
+ * A membership change, as a command for the state machine. The log entry that carries the command
+ * also contains the new voters for Raft.
  */
 export type MemberChange = {
   /** Why a self-managed cluster makes the change. Absent if an operator makes it. */
@@ -115,7 +115,8 @@ export type MemberChange = {
 );
 
 /**
- * A change that concerns a single member. Only the leader itself makes the other kind of change.
+ * A change that concerns a single member, which is every kind except `moveVotes`. Only the leader
+ * itself proposes `moveVotes`.
  */
 export type ChangeOfOne = Extract<MemberChange, { readonly id: bigint }>;
 
@@ -145,7 +146,8 @@ export interface MemberList {
  *
  * A self-managed member may have the same URL as another member, because addresses are reused.
  *
- * @param maxLearners limits the learners that are managed in the same way as the new one
+ * @param maxLearners the maximum number of learners. Self-managed learners and manually managed
+ *   learners are counted separately
  */
 export function findChangeProblem(
   change: MemberChange,
@@ -331,9 +333,9 @@ export class MemberTable {
 
   /**
    * Records the data that a member publishes. Does nothing if the member is not in the table, for
-   * example because it was removed, or if it has published a later incarnation. This rule decides
-   * between two copies of a data directory, even if they never contact the same member. The copy
-   * that publishes first wins.
+   * example because it was removed, or if it has published a later incarnation. The second
+   * condition ensures that only one of two copies of a data directory is accepted, even if the
+   * copies never contact the same member: the copy that publishes first wins.
    */
   publish({
     id,
@@ -346,8 +348,8 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // Uses the command version from before this entry, because an older build also applies the
-    // entry that raises the version.
+    // Check the command version from before this entry. If this entry raises the version, it may
+    // still be applied by an older build, which does not record these options.
     const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#onMembersChanged();
@@ -373,7 +375,10 @@ export class MemberTable {
     this.#onMembersChanged();
   }
 
-  /** The last member with an older version or another `--voters` may have changed or gone. */
+  /**
+   * Updates the command version and the cluster settings. They can change when the last member with
+   * an older version or a different `--voters` is updated or removed.
+   */
   #onMembersChanged(): void {
     const members = [...this.#members.values()];
     const published = members.map(({ commandVersion = 0 }) => commandVersion);

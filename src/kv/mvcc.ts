@@ -8,7 +8,10 @@ import { encodeDeletion, type RevisionStore, storedBytes } from './revision-stor
 import type { StepBudget, Steps } from './steps.js';
 import { decodeKeyValue, encodeKeyValue } from './wire/key-value.js';
 
-/** A record stays in memory until it is flushed. */
+/**
+ * Records have their own pool, because they outlive their request and stay in memory until they are
+ * flushed.
+ */
 const recordPool = new BufferPool();
 
 /** The revision of an empty store. */
@@ -21,8 +24,8 @@ export const FIRST_REVISION = 1;
 export const OLDER_CHANGE_BYTES = 60;
 
 /**
- * V8 stores each number of this size or larger in a separate heap object. Each key has two
- * revisions that can be affected.
+ * V8 stores each number from this value on in a separate heap object. This can affect two numbers
+ * per key: its create revision and its mod revision.
  */
 export const BOXED_REVISION = 2 ** 31;
 export const BOXED_REVISIONS_BYTES = 2 * 16;
@@ -33,7 +36,8 @@ export const NEVER_COMPACTED = -1;
 /**
  * The key space with its history. Each command changes the index at the next revision. Then
  * commit() makes this revision the current one, or rollback() undoes the changes. A large command
- * does this in several turns of the event loop. Reads in between must use `revision`.
+ * does this in several turns of the event loop. Reads between those turns must read at `revision`,
+ * so that they see no uncommitted change.
  *
  * Invariant: the only changes above `revision` belong to the command that is being applied, at
  * `revision + 1`. A command that is rejected leaves none, and `revision` rises by one for each
@@ -136,7 +140,7 @@ export class Mvcc {
     return this.records.read(history.main(position), history.sub(position), isScan);
   }
 
-  /** Runs the steps of a command. Undoes its changes if it is rejected. */
+  /** Runs the steps of a command. If the command is rejected, undoes its changes. */
   *commitOrRollBack(steps: Steps<Buffer>, budget: StepBudget): Steps<ApplyOutcome> {
     try {
       const body = yield* steps;

@@ -37,10 +37,10 @@ export interface KvStore {
   /** Takes a few microseconds. The value is a copy that the caller may keep. */
   get(table: Table, key: Buffer): Buffer | undefined;
   /**
-   * Writes all of `writes` or none, after all earlier calls. They are on disk when it resolves.
-   * `writes` may have millions of elements, and is iterated once, after the earlier calls are
-   * complete. A key of `revision` or `upload` may be put only if it does not exist, and removed
-   * only if it does. Other keys may occur once per call.
+   * Writes all of `writes` or none, after all earlier calls. The writes are on disk when the
+   * promise resolves. `writes` may have millions of elements, and is iterated once, after the
+   * earlier calls are complete. A key of `revision` or `upload` may be put only if it does not
+   * exist, and removed only if it does. In the other tables, a key may occur at most once per call.
    */
   write(writes: Iterable<KvWrite>): Promise<void>;
   /**

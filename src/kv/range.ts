@@ -37,8 +37,8 @@ const ENCODE_AFTER_KEYS = 3000;
  */
 export interface SteppedRange {
   /**
-   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Returns null if it must be
-   * called again. The call that returns the result also closes the range.
+   * Reads at most `maxKeys` more keys. Stops early when `slice` is over. Returns null if the range
+   * needs another step. The call that returns the result also closes the range.
    *
    * @throws KvError
    */
@@ -50,8 +50,8 @@ export interface SteppedRange {
 }
 
 /**
- * Runs the steps of a read. Compactions that are requested meanwhile remove nothing until it is
- * closed.
+ * Runs the steps of a read. Compactions that are requested meanwhile remove nothing until the read
+ * is closed.
  */
 export class PinnedRead implements SteppedRange {
   readonly #revision: number;
@@ -154,7 +154,10 @@ function readOne(mvcc: Mvcc, request: RangeRequest, at: number): Buffer {
   return encodeRangeBody([readKeyValue(mvcc, request, request.key, history, position)], false, 1);
 }
 
-/** Up to this limit, inserting each key at its place is faster than sorting all of them. */
+/**
+ * If the request's `limit` is at most this value, inserting each key at its sorted position is
+ * faster than sorting all keys at the end.
+ */
 const MAX_INSERTED_KEYS = 4;
 
 type SortField = number | Buffer;
@@ -175,8 +178,9 @@ interface SelectedKey {
  */
 class RangeRead {
   /**
-   * The number of keys in the range. The index knows it only for the newest revision. If it is
-   * null, the scan must visit all keys to count them.
+   * The number of keys in the range, according to the index. Null for a read at an older revision,
+   * because the index can count only at the newest one. The scan must then visit all keys to count
+   * them.
    */
   readonly #indexCount: number | null = null;
   #scanCount = 0;
@@ -217,12 +221,13 @@ class RangeRead {
     if (this.#selected.length > 1) yield* this.#sort();
     for (const { key, history, sortBy } of this.#selected) {
       if (budget.isOver) yield;
-      // When sorting by value, the record is read again, even for keys_only.
+      // When sorting by value, #add reads the record a second time, even for keys_only, so charge
+      // that read to the budget.
       if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0);
       this.#add(key, history, history.positionAt(at));
     }
-    // Releases the selected keys, because a transaction keeps its finished ranges and their values
-    // would fill the memory.
+    // Release the selected keys. A transaction keeps its finished ranges until it ends, so the
+    // values in these lists would otherwise fill the memory.
     this.#selected = [];
     const last = encodeRangeBody(
       this.#kvs.splice(0),
@@ -341,8 +346,9 @@ function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
 
 /**
  * The number of keys to collect. With a limit, one extra key is collected to find out whether there
- * are more keys. Sorting needs all keys of the range. But as in etcd, a sort target without an
- * order and without filters sorts only the first keys.
+ * are more keys. Sorting needs all keys of the range. There is one exception, as in etcd: if the
+ * request has a sort target but no sort order and no filters, only the first `limit` + 1 keys are
+ * collected and sorted.
  */
 function keysToCollect(request: RangeRequest): number {
   if (request.countOnly) return 0;
@@ -405,11 +411,11 @@ function keyFromIndex(key: KeyString, history: KeyHistory, position: number, lea
  * loop.
  */
 
-/** Returned keys. */
+/** The maximum number of returned keys. */
 const PART_KEYS = 1_000;
-/** Visited keys, including deleted ones. */
+/** The maximum number of visited keys, including deleted ones. */
 const PART_VISITED_KEYS = 10_000;
-/** Bytes of the returned keys and values. The last key may exceed it. */
+/** The limit on the bytes of the returned keys and values. The last key may exceed it. */
 const PART_BYTES = 1024 * 1024;
 
 /**
@@ -422,7 +428,7 @@ export interface RangePart {
   /** The encoded fields `kvs` of a RangeResponse. */
   readonly kvs: Buffer;
   readonly count: number;
-  /** Where the next part begins; null: this is the last part. */
+  /** The key at which the next part begins, or null if this is the last part. */
   readonly nextKey: KeyString | null;
 }
 

@@ -9,11 +9,14 @@ import type { KvWrite } from './ports.js';
 /** The size of each record of an upload. A reader of the backup loads one record for each page. */
 export const BLOCK_BYTES = 32 * 1024;
 /**
- * A restore is cancelled if the command that drives it does not renew the lease for this many
- * seconds.
+ * A restore is cancelled if the client that uploads the backup does not renew the restore's lease
+ * for this many seconds.
  */
 const RESTORE_TTL_SECONDS = 30;
-/** A later time would raise the revision above 2^52. */
+/**
+ * The time of a restore is capped at this value. The new revision is derived from the time, and a
+ * later time would raise it above 2^52.
+ */
 const MAX_TIME_MS = 2 ** 42;
 
 /**
@@ -35,10 +38,11 @@ export function* blockRemovals({ receivedBytes }: Upload): Iterable<KvWrite> {
 /**
  * The restore of a backup into a running cluster (docs/design/backups.md). The backup arrives in
  * the log, part by part, while writes are refused. After the step FINISH, the member must flush the
- * state machine, call `completeRestore` on its store, and open it again. Each step can be repeated.
+ * state machine, call `completeRestore` on its store, and open the state machine again. Each step
+ * can be repeated.
  *
- * Invariant: an upload exists only as long as the lease with its id. The table contains exactly the
- * blocks that were received for that upload.
+ * Invariant: an upload exists only as long as the lease with the same id exists. The table `upload`
+ * contains exactly the blocks that were received for that upload.
  */
 export class RestoreTable {
   #writes: KvWrite[] = [];

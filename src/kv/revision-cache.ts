@@ -9,8 +9,8 @@ const BYTES_PER_SLOT = 128;
 const HEAD_BYTES = 16;
 
 /**
- * Multiples of the golden ratio are spread evenly, which leaves the most room for the sub-revisions
- * between them.
+ * The multiplier that hashes a revision to a slot. Multiples of the golden ratio are spread evenly,
+ * which leaves the most free slots after each revision for its sub-revisions.
  */
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 
@@ -21,7 +21,10 @@ const GOLDEN_RATIO_32 = 0x9e3779b9;
  */
 export class RevisionCache {
   readonly #segmentBytes: number;
-  /** A ring. A segment is replaced and never overwritten, so views stay valid. */
+  /**
+   * The segments form a ring. The oldest segment is replaced with a new buffer instead of being
+   * overwritten, so views into it stay valid.
+   */
   readonly #segments: Buffer[] = [];
   /**
    * A hash table that holds the address of the latest record for each hash. An address is a byte
@@ -51,7 +54,10 @@ export class RevisionCache {
     return segment.subarray(at + HEAD_BYTES, at + HEAD_BYTES + segment.readUInt32LE(at + 12));
   }
 
-  /** Returns a view of the copy, or `record` if it is too large. */
+  /**
+   * Copies `record` into the cache and returns a view of the copy. Returns `record` itself if it is
+   * too large to cache.
+   */
   add(main: number, sub: number, record: Buffer): Buffer {
     const size = HEAD_BYTES + record.length;
     if (size > this.#segmentBytes) return record;

@@ -17,8 +17,8 @@ export const REVISION_BYTES = 12;
 const HEAD_BYTES = REVISION_BYTES + 4;
 
 /**
- * Reading or removing one change costs as much as its whole chunk. Only a chunk of one change can
- * be larger.
+ * Chunks are small, because reading or removing one change costs as much as reading or rewriting
+ * its whole chunk. A chunk may exceed this size only if it holds a single change.
  */
 const MAX_CHUNK_BYTES = 2048;
 const MAX_CHUNK_CHANGES = 16;
@@ -142,7 +142,8 @@ export class RevisionChunks {
   }
 
   /**
-   * Bytes that the store needs for the chunks that start from `from` up to but not including `to`.
+   * The bytes that the store needs for all chunks whose first change is at or after `from`, and
+   * before `to`.
    */
   storedBytes(from: Revision, to: Revision): number {
     const last = this.#findPosition(to.main, to.sub - 1);
@@ -237,8 +238,8 @@ export class RevisionChunks {
   #read(position: number): Buffer {
     const key = this.#keyAt(position);
     const former = this.#replaced.get(position);
-    // Tries the former key first, because another thread can complete the write between the two
-    // reads.
+    // Try the former key first, because another thread can complete the write that replaces the
+    // chunk between the two reads. In the opposite order, both reads could miss the chunk.
     const chunk = (former && this.store.get('revision', former)) ?? this.store.get('revision', key);
     if (!chunk) {
       throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');

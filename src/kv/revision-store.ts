@@ -75,7 +75,7 @@ function* encodeChanges(
   from: number,
   removals: readonly Revision[],
 ): Iterable<StoredChange> {
-  // A record can be compacted before it is written.
+  // Skip the records that were compacted before they could be written.
   const removed = new Set(
     removals.filter(({ main }) => main >= from).map(({ main, sub }) => `${main}.${sub}`),
   );
@@ -183,7 +183,8 @@ export class RevisionStore implements RecordTotals {
   undo(main: number): Buffer {
     const records = toList(this.#unflushed[main - this.#unflushedFrom]);
     const record = toRecord(records.pop()!, main);
-    // This also removes a single record, for which `records` is a temporary list.
+    // If the revision had only one record, pop() has changed only a temporary list, and this line
+    // removes the record.
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
     this.#untakenBytes -= bytes;
@@ -201,8 +202,8 @@ export class RevisionStore implements RecordTotals {
    */
   read(main: number, sub: number, isScan = false): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // A record is cached only if it required a read of the store. The other records of its chunk
-    // are cached one at a time, if they are read again later.
+    // Add a record to the cache only if it had to be read from the store. The other records of its
+    // chunk are not added with it. Each of them is added when a later read has to load it.
     const known = this.#cached(main, sub) ?? this.chunks.findInLast(main, sub);
     if (known) return known;
     const record = this.#load(main, sub);
@@ -282,7 +283,7 @@ export class RevisionStore implements RecordTotals {
     return kv;
   }
 
-  /** Null: the store has no such record. */
+  /** Returns null if the store has no such record. */
   #find(main: number, sub: number): Buffer | null {
     try {
       return this.chunks.find(main, sub);

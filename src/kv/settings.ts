@@ -5,8 +5,8 @@ export interface ClusterSettings {
   /** How many members should vote. 0 until all voters have published their `--voters`. */
   readonly voters: number;
   /**
-   * The latest `--voters` value that all members agreed on. Agreement changes `voters` only if the
-   * members agree on a different value than this one.
+   * The latest `--voters` value that all members agreed on. `voters` follows the option only when
+   * the members agree on a value that differs from this one.
    */
   readonly agreedVotersOption: number;
 }

@@ -126,7 +126,7 @@ export class KvStateMachine {
     this.#appliedTerm = state.appliedTerm;
   }
 
-  /** The index of the last applied log entry; 0: none. */
+  /** The index of the last applied log entry, or 0 if none has been applied. */
   get appliedIndex(): number {
     return this.#appliedIndex;
   }
@@ -356,7 +356,9 @@ export class KvStateMachine {
     return openReadOnlyTxn(this.#mvcc, request);
   }
 
-  /** @param revision 0: the current one. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION */
+  /**
+   * @param revision 0 means the current revision. @throws KvError KV_COMPACTED, KV_FUTURE_REVISION
+   */
   hashKV(revision: number): KeySpaceHash {
     const read = this.openHash(revision);
     for (;;) {

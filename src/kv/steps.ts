@@ -45,15 +45,15 @@ export class StepBudget {
     this.#keysLeft -= keys;
     this.#bytesLeft -= bytes;
     this.spentBytes += bytes;
-    // The clock is checked only if bytes were spent, because visiting a key that is not returned
-    // takes barely longer than reading the clock.
+    // Check the clock only if bytes were spent. Visiting a key without reading its value is so
+    // cheap that a clock check for each such key would nearly double the cost.
     if (bytes > 0 && this.#slice.isOver) this.#keysLeft = 0;
   }
 }
 
 /** Lists up to this length are sorted in one piece. */
 const MAX_SORTED_AT_ONCE = 4096;
-/** This many moves of a sorted key count as one key read in the budget. */
+/** While sorting, moving this many items is charged to the budget like reading one key. */
 const MOVES_PER_KEY = 16;
 
 /**

@@ -20,11 +20,14 @@ const MAX_WRITES_PER_SECOND = 100_000;
 /** The start of 2025. */
 const EPOCH_MS = 1_735_689_600_000;
 /**
- * Lua's JSON encoder writes at most 14 digits. Revisions derived from the clock reach this value in
- * the year 2056.
+ * The smallest revision with 15 digits. Revisions should stay below it, because Lua clients encode
+ * at most 14 digits in JSON. Revisions derived from the clock reach this value in the year 2056.
  */
 const LONG_REVISION = 10 ** 14;
-/** The amount that is added to a revision that is ahead of the clock. */
+/**
+ * How much a new timeline raises the revision if the revision is already higher than the one
+ * derived from the clock.
+ */
 const FALLBACK_RAISE = 1_000_000_000;
 
 /** The replicated part of Timeline in src/member/identity/cluster-identity.ts. */
@@ -35,9 +38,9 @@ export interface TimelineRecord {
   /** See StateRecord in proto/store.proto. */
   readonly ancestorAuthVersions: readonly number[];
   /**
-   * The timelines of the backups that the cluster has restored, and the timelines that it skipped.
-   * They are not `ancestors`, because their members may still be running with newer data and must
-   * not give those data up.
+   * The timelines of the backups that the cluster has restored, and of the backups that it passed
+   * over when it chose them. They are not `ancestors`, because their members may still be running
+   * with newer data and must not give those data up.
    */
   readonly restoredFrom: readonly bigint[];
   /**
@@ -82,7 +85,7 @@ export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigi
 
 /** Why a timeline begins. */
 export type TimelineCause =
-  /** `authVersion` is the version of the users and roles against which the caller was checked. */
+  /** `authVersion` is the version of the users and roles that was used to authorize the repair. */
   | { readonly kind: 'repair'; readonly id: bigint; readonly authVersion: number }
   /** A new cluster is created from a backup. Its members agree on the ID later. */
   | { readonly kind: 'restore'; readonly origin: bigint; readonly from: readonly bigint[] }
@@ -120,7 +123,8 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
         ...[...parent.restores, parent.id].map((id) => ({ id, authVersion: cause.authVersion })),
         ...parent.ancestors.map((id, place) => ({ id, authVersion: versions[place] ?? 0 })),
       ]
-        // A repair that is repeated after a crash finds its own ID in the list.
+        // Leave out the new timeline's own ID, which is already in the list if the repair is
+        // repeated after a crash.
         .filter(({ id }) => id !== 0n && id !== cause.id)
         .slice(0, MAX_ANCESTORS);
       return {
@@ -143,7 +147,8 @@ function lineageAfter(parent: TimelineRecord, cause: TimelineCause): Partial<Tim
  * @param nowMs milliseconds since 1970
  */
 export function raisedRevision(known: number, nowMs: number, logger: Logger): number {
-  // Release 0.2.0 raised revisions to the time in microseconds. Such a cluster stays on that scale.
+  // Release 0.2.0 raised revisions to the time in microseconds. If the known revision is that
+  // large, keep using microseconds.
   const scaled =
     known < LONG_REVISION ? (nowMs - EPOCH_MS) * (MAX_WRITES_PER_SECOND / 1000) : nowMs * 1000;
   const revision = Math.floor(scaled);

@@ -24,8 +24,8 @@ import type { StepBudget, Steps } from './steps.js';
  */
 
 /**
- * The limit on existing values that puts with `ignore_value` write again. It is larger than any
- * single value.
+ * The maximum total size of the existing values that a transaction rewrites through puts with
+ * `ignore_value`. The limit is larger than any single value.
  */
 const MAX_COPIED_BYTES = 64 * 1024 * 1024;
 /** The limit on the number of keys in the ranges of all conditions and operations. */
@@ -47,8 +47,8 @@ export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
 /**
- * A range that cannot read more than this many bytes, such as a read of the first key in a lock's
- * queue, is not measured.
+ * A range is left out of the size estimate if it cannot read more than this many bytes. An example
+ * is the read of the first key in a lock's queue.
  */
 const UNMEASURED_BYTES = 16 * 1024;
 
@@ -57,7 +57,7 @@ export interface WriteCost {
   readonly copiedBytes: number;
   readonly visitedKeys: number;
   readonly readBytes: number;
-  /** Null: the write is within the limits. */
+  /** The error that rejects the write, or null if the write is within the limits. */
   readonly refusal: KvError | null;
 }
 
@@ -77,9 +77,10 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
         };
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
-  // Each client of a busy lock visits every key that the lock's queue has had since the last
-  // compaction. This must not limit the number of waiting clients, so deleted keys count only from
-  // their second visit.
+  // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
+  // since the last compaction. That cost must not limit the number of waiting clients, so subtract
+  // the deleted keys of the range that has the most. They count only if the transaction visits them
+  // again.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -132,8 +133,8 @@ class TxnCost {
   /**
    * @param countsDeleted whether to count deleted keys that are not compacted yet. Their number
    *   differs between members, so this must be false when a command is applied
-   * @param isCounted whether the index can count the keys of the revision that is read. Otherwise
-   *   each range visits all its keys
+   * @param isCounted whether the index can count the keys of the revision that is read. If it
+   *   cannot, a range cannot stop at its limit and visits all its keys
    */
   constructor(
     private readonly index: KeyIndex,
@@ -149,7 +150,7 @@ class TxnCost {
     this.visitedKeys = this.#visitedBy(txn);
   }
 
-  /** Null: the transaction is within the limits. */
+  /** The error that rejects the transaction, or null if it is within the limits. */
   get refusal(): KvError | null {
     if (this.copiedBytes > MAX_COPIED_BYTES) {
       return tooCostly(`copy ${this.copiedBytes} bytes with ignore_value`, MAX_COPIED_BYTES);
@@ -281,8 +282,9 @@ function maxVisitedKeys(range: RangeRequest): number {
 
 /**
  * Runs the steps of a transaction, and rejects it if they read and write more than MAX_TXN_BYTES.
- * The sum only grows, and is checked at the end too, so the outcome does not depend on the steps.
- * Any other error from the steps is reported only if it occurred before the limit was exceeded.
+ * The sum only grows, and is checked at the end too, so the outcome does not depend on how the work
+ * is divided into steps. Any other error from the steps is reported only if it occurred before the
+ * limit was exceeded.
  */
 export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<T> {
   budget.spentBytes = 0;

@@ -201,7 +201,8 @@ function* readOnlyTxn(
         ? [readRange(mvcc, one.value, start.revision, limit, budget)]
         : [],
     );
-  // All ranges begin now, because the index can count their keys only until the next write.
+  // Open the ranges of both branches before evaluating the conditions. Each range takes its key
+  // count from the index, and the index can provide that count only until the next write.
   const [success, failure] = [begin(request.success), begin(request.failure)];
   const branch = yield* selectBranch(mvcc, request, start.revision, budget);
   checkOperations(mvcc, branch, start);

@@ -1,8 +1,8 @@
 import sortedBtree from 'sorted-btree';
 
 /**
- * sorted-btree is a CommonJS package with a default export. Node.js and Deno import its whole
- * `exports` as the default. Bun and some bundlers import the class.
+ * sorted-btree is a CommonJS package with a default export. In Node.js and Deno, a default import
+ * yields its whole `exports` object. In Bun and some bundlers, it yields the class itself.
  */
 const exported: Partial<Pick<typeof sortedBtree, 'default'>> = sortedBtree;
 

@@ -13,7 +13,10 @@ export interface Clock {
   sleep(ms: number, signal?: AbortSignal): Promise<void>;
   /** Runs `task` once, after everything that is already due in this turn of the event loop. */
   defer(task: () => void): void;
-  /** The total time for which the event loop has been busy. Absent if work takes no time. */
+  /**
+   * The total time for which the event loop has been busy. A simulated clock, on which work takes
+   * no time, omits this method.
+   */
   busyMs?(): number;
 }
 
@@ -62,10 +65,10 @@ export function nearestTick(time: number): number {
 }
 
 /**
- * The monotonic clock of the machine for the polling loops of a member. Their sleeps end together,
- * at multiples of TICK_MS: an idle process wakes up ten times a second, not once per loop. A sleep
- * may be up to half a tick shorter or longer than requested. Sleeps shorter than a tick, and those
- * that can be aborted, are exact.
+ * A monotonic clock for the polling loops of a member. It rounds the end of each sleep to a
+ * multiple of TICK_MS, so that the loops wake up together: an idle process wakes up ten times a
+ * second, not once per loop. A sleep may be up to half a tick shorter or longer than requested.
+ * Sleeps shorter than a tick, and those that can be aborted, are exact.
  */
 export class TickClock extends SystemClock {
   readonly #sleepers = new Map<number, (() => void)[]>();
@@ -94,7 +97,7 @@ export class TickClock extends SystemClock {
 const STANDS_STILL = process.platform === 'linux';
 /**
  * now() reads the uptime only when the wall clock has drifted this far from the monotonic clock,
- * because reading it takes microseconds.
+ * because reading the uptime takes microseconds.
  */
 const DRIFT_MS = 50;
 

@@ -54,8 +54,8 @@ export class Deadlines<T extends Bounded = Bounded> {
   }
 
   /**
-   * Stops the timer when nothing is pending, because it would keep an otherwise finished program
-   * alive. This runs in the next turn, so that consecutive calls share one timer.
+   * Stops the timer when nothing is pending, because the timer would keep an otherwise finished
+   * program alive. This runs in the next turn, so that consecutive calls share one timer.
    */
   #stopTimerIfIdle(): void {
     this.#isIdleCheckDue = false;

@@ -56,7 +56,7 @@ export const PARTIAL = '.part';
 
 /**
  * Replaces the file at `path` atomically and durably. `write` fills a temporary file beside it,
- * which only the owner can read. If it fails, the temporary file is removed.
+ * which only the owner can read. If anything fails, the temporary file is removed.
  */
 export async function replaceFile(
   path: string,
@@ -112,7 +112,7 @@ export function withParents(path: string): string[] {
   return parent === path ? [path] : [path, ...withParents(parent)];
 }
 
-/** Describes why a file is unusable. The text follows the name of the file. */
+/** Describes why a file is unusable. The text is meant to be appended to the name of the file. */
 export function describeFileError(failure: NodeJS.ErrnoException): string {
   switch (failure.code) {
     case 'ENOENT':
@@ -128,8 +128,9 @@ export function describeFileError(failure: NodeJS.ErrnoException): string {
 }
 
 /**
- * Reads a file of the package, such as one of the console. This module is two directories below the
- * root of the package in all builds: in src/lib, and inside dist/program.
+ * Reads a file that ships with the package, such as a file of the web console. The path is relative
+ * to the root of the package, which is two directories above this module in every build, whether
+ * the module is in src/lib or bundled into dist/program.
  */
 export function readPackageFile(path: string): Buffer {
   // Avoid `new URL`, because webpack would try to bundle every file that the path could name.

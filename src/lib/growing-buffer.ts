@@ -13,7 +13,7 @@ export class GrowingBuffer {
     return this.#length;
   }
 
-  /** The memory that it takes, in bytes. */
+  /** The size of the allocated buffer, in bytes. */
   get capacity(): number {
     return this.#bytes?.length ?? 0;
   }

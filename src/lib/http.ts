@@ -22,7 +22,10 @@ export interface HttpRequest {
   readonly body?: Buffer | Iterable<Buffer> | undefined;
   /** An HTTP proxy. The URL may contain a user and a password. */
   readonly proxy?: URL | undefined;
-  /** For https. Default: the authorities of the system, and no certificate. */
+  /**
+   * The TLS settings for https. By default, the system's certificate authorities are trusted and no
+   * client certificate is sent.
+   */
   readonly secureContext?: SecureContext;
   readonly rejectUnauthorized?: boolean;
   /** Aborts the request, even while the caller is reading the response. */
@@ -52,8 +55,9 @@ export async function sendRequest(url: URL, request: HttpRequest): Promise<Incom
 function begin(url: URL, options: RequestOptions & { readonly socket?: Duplex }) {
   const { request, agent } = url.protocol === 'https:' ? SECURE : PLAIN;
   const sent = request(url, { agent, ...options, lookup: lookupUntil(options.signal) });
-  // After an abort at the end of a response, Node.js emits an error on a socket that the request
-  // has already left. Without a listener, that ends the process.
+  // If a request is aborted at the end of its response, Node.js emits an error on the socket after
+  // detaching it from the request. Without a listener on the socket, that error would end the
+  // process.
   return sent.on('socket', (socket) => socket.off('error', ignore).on('error', ignore));
 }
 

@@ -18,8 +18,8 @@ export const MAX_UNREACHABLE_MS = 15_000;
 /** How long an embedded member that is about to stop keeps serving nodes that are also closing. */
 export const CLOSING_WAIT_MS = 5_000;
 /**
- * How long a stopping embedded member then waits for calls in flight. Meanwhile, new calls wait for
- * the next process that hosts the member.
+ * How long a stopping embedded member waits for calls in flight, after CLOSING_WAIT_MS. Meanwhile,
+ * new calls wait for the next process that hosts the member.
  */
 export const DRAIN_WAIT_MS = 1_000;
 const THREAD_EXIT_MS = 1_000;
@@ -33,12 +33,13 @@ export const DISCOVERY_TIMEOUT_MS = 10_000;
 export const MIN_FREE_BYTES = 128 * 1024 * 1024;
 /**
  * A member stops when less than this fraction of the reserved disk space is free, unless the
- * cluster needs it. Most LevelDB compactions need less space than that.
+ * cluster needs the member for a majority. This fraction is still enough for most LevelDB
+ * compactions.
  */
 export const STOP_PART = 0.5;
 /**
- * The free space that a member needs to start. Opening the databases merges tables, and the member
- * must not stop again immediately.
+ * The free space that a member needs to start. LevelDB needs space to merge tables when it opens
+ * the databases, and with less free space the member would stop again immediately.
  */
 export const MIN_FREE_BYTES_TO_START = STOP_PART * MIN_FREE_BYTES;
 
@@ -52,7 +53,8 @@ export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
 export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 
 /**
- * Limits the reads and the membership changes that wait for a leader, regardless of who sent them.
+ * The maximum number of reads and membership changes that may wait for a leader, regardless of who
+ * sent them.
  */
 export const MAX_WAITING_REQUESTS = 50_000;
 

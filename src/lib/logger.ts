@@ -79,13 +79,13 @@ export const silentLogger: Logger = {
 };
 
 /**
- * The default interval in which at most one line per kind is logged. A rejected peer may retry many
- * times per second.
+ * By default, at most one line of each kind is logged in this interval. Without a limit, a rejected
+ * peer that retries many times per second would flood the log.
  */
 export const QUIET_MS = 10_000;
 /**
- * The maximum number of remembered kinds. Clients can cause any number of kinds, so all kinds
- * beyond this number share one rate limit.
+ * The maximum number of kinds of log lines that have their own rate limit. Clients can cause any
+ * number of kinds, so all further kinds share one rate limit.
  */
 const MAX_KINDS = 100;
 

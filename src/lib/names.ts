@@ -13,7 +13,10 @@ import { hostname } from 'node:os';
 import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from './on-abort.js';
 
-/** `askDns` repeats queries itself, because a resolver discards late answers to earlier tries. */
+/**
+ * A resolver tries only once, and `askDns` repeats queries itself. A resolver that retries would
+ * discard late answers to its earlier tries.
+ */
 const QUERY_OPTIONS = { timeout: 5_000, tries: 1 };
 /** How long a server may be silent before the next one is asked too. */
 const NEXT_SERVER_MS = 500;
@@ -23,8 +26,9 @@ const NEXT_SERVER_MS = 500;
  */
 const IPV6_GRACE_MS = 250;
 /**
- * How long a resolver is reused. It is reused because it holds a file descriptor until it is
- * garbage collected, and eventually replaced because it reads the server list only once.
+ * How long a resolver is reused. Resolvers are reused because each holds a file descriptor until it
+ * is garbage collected. They are replaced after this time because each reads the system's list of
+ * name servers only once.
  */
 const RESOLVER_LIFE_MS = 10_000;
 /** The error codes of a denial, which is an answer from DNS that there is no such record. */
@@ -93,8 +97,8 @@ export function resolveService(name: string): Promise<readonly SrvRecord[]> {
 
 /** The names of an IP address. Rejects if it has none. */
 export function resolveAddress(address: string, signal: AbortSignal): Promise<readonly string[]> {
-  // Wrap the error, because `reverse` reports a server failure as a denial, after which no other
-  // server would be asked.
+  // Wrap the error so that it does not count as a denial. `reverse` reports a server failure with
+  // the code of a denial, and after a denial no other server would be asked.
   const query: Query<string> = (resolver) =>
     resolver.reverse(address).catch((cause: unknown) => {
       throw new Error(`found no name for ${address}`, { cause });
@@ -135,7 +139,8 @@ async function shared<T>(
     lookups.set(key, lookup);
   }
   const { result, cancel } = lookup;
-  // A cancelled lookup remains until it has ended. If it fails, this caller starts another.
+  // A cancelled lookup stays in `lookups` until it has ended, so this caller may have joined one.
+  // If that lookup fails, the caller starts a new one.
   const wasCancelled = cancel.signal.aborted;
   let removeListener: (() => void) | undefined;
   lookup.callers++;
@@ -179,7 +184,8 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
     if (addresses.length > 0) return addresses;
     cancel.throwIfAborted();
   }
-  // Deno refuses a name with an underscore with the code UNKNOWN. ENODATA may be a referral from a
+  // In two cases the system resolver may succeed where the DNS query failed. Deno rejects a name
+  // that contains an underscore, with the code UNKNOWN. And ENODATA may be a referral from a
   // non-recursive server, which only the system resolver can distinguish from a denial.
   const mayKnowMore = failures.has('UNKNOWN') || failures.has('ENODATA') || hasOtherSources();
   // After a timeout, skip the system resolver, because it would wait for the same silent server.
@@ -191,9 +197,9 @@ async function findHost(name: string, cancel: AbortSignal): Promise<string[]> {
 }
 
 /**
- * Asks the name servers in order, with the `timeout` and `attempts` of resolv.conf(5). The first
- * round moves on to the next server quickly. It ends with an extra query to the first server, in
- * case a query was lost.
+ * Asks the name servers in order, with the `timeout` and `attempts` of resolv.conf(5). In the first
+ * round, each server gets only NEXT_SERVER_MS before the next one is asked too. That round ends
+ * with an extra query to the first server, in case the first query was lost.
  */
 function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
   const settings = readLines('/etc/resolv.conf') ?? [];
@@ -209,8 +215,9 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
     const isAnswered = own.then(() => true, isDenial);
     const waitMs = turn < servers.length ? NEXT_SERVER_MS : timeoutMs;
     if (await Promise.race([isAnswered, sleep(waitMs, false, { ref: false })])) return own;
-    // Records from a later server are accepted at once. Its denial is accepted only after this
-    // server has failed, because a slow server may be the only one that knows the name.
+    // Accept records from a later server at once. Accept a denial from a later server only after
+    // the current server has failed, because the slow current server may be the only one that knows
+    // the name.
     const later = askFrom(turn + 1);
     const inOrder = async () => ((await isAnswered) ? own : later);
     return Promise.race([inOrder(), later.catch(inOrder)]);
@@ -219,9 +226,9 @@ function askDns<T>(query: Query<T>, cancel: AbortSignal): Promise<T[]> {
 }
 
 /**
- * Asks one server. Each resolver is given only one server, because it would not try another after
- * SERVFAIL or REFUSED. It runs one query at a time, because it can only cancel all of its queries
- * together.
+ * Asks one server. Each resolver is given only one server, because a resolver does not move on to
+ * its next server after SERVFAIL or REFUSED. Each resolver also runs only one query at a time,
+ * because its queries can only be cancelled all together.
  */
 async function askServer<T>(
   server: string,
@@ -230,7 +237,8 @@ async function askServer<T>(
   cancel: AbortSignal,
 ): Promise<T[]> {
   cancel.throwIfAborted();
-  // `setServers` cannot express the interface that a link-local address needs.
+  // For a link-local server, use a resolver that keeps the system's server list, because
+  // `setServers` cannot express the interface that such an address needs.
   const pooled = takeResolver(server.startsWith('fe80:'));
   const { resolver } = pooled;
   if (!pooled.keepsServers) {
@@ -287,10 +295,12 @@ type Line = readonly string[];
 
 /**
  * Returns the lines that contain `text`, or null if the file cannot be read. The read is
- * synchronous, because a hanging disk can occupy the whole thread pool.
+ * synchronous, because an asynchronous read needs the thread pool, which a hanging disk can block
+ * completely.
  */
 function readLines(path: string, text = ''): Line[] | null {
-  // macOS and Windows select the DNS server by the name, with rules that only they know.
+  // Return null on other systems, so that the system resolver is used. macOS and Windows choose the
+  // DNS server depending on the name, by rules that cannot be read from these files.
   if (process.platform !== 'linux') return null;
   try {
     const lines = readFileSync(path, 'utf8').toLowerCase().split('\n');

@@ -1,6 +1,6 @@
 /**
- * One event listener per signal for any number of callbacks: Node warns about more than ten, and an
- * application may use one signal for everything.
+ * The callbacks of each signal, which share one event listener. Node warns if a signal has more
+ * than ten listeners, and an application may use one signal for everything.
  */
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 

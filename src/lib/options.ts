@@ -7,14 +7,14 @@ import { isDate, isUint8Array } from 'node:util/types';
 
 /** The values that an argument or an option accepts. */
 export interface Rule {
-  /** Completes "must be ...". */
+  /** The end of the error message, after "must be". */
   readonly expected: string;
   readonly accepts: (value: unknown) => boolean;
   /** Whether an explicit `undefined` is rejected. Otherwise `undefined` selects the default. */
   readonly rejectsUndefined?: boolean;
 }
 
-/** One rule for each property of `Options`. The compiler keeps the two in step. */
+/** One rule for each property of `Options`. The compiler reports a property that has no rule. */
 export type Rules<Options> = { readonly [Name in keyof Options]-?: Rule };
 
 export function rule(expected: string, accepts: (value: unknown) => boolean): Rule {

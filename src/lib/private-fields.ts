@@ -35,14 +35,15 @@ export function setServerContext(server: Server, context: SecureContext): void {
 
 /**
  * Passes the data of a socket that Node's HTTP server has just accepted to `onData` instead of the
- * parser. Returns the parser's listener, to which the caller passes the data on.
+ * parser. Returns the parser's listener, so that the caller can forward the data to it.
  */
 export function interceptHttpParser(
   socket: Socket,
   onData: (chunk: Buffer) => void,
 ): (bytes: Buffer) => void {
   const [parse] = socket.listeners('data') as [(bytes: Buffer) => void];
-  // The parser reads the socket directly until it has another listener.
+  // The parser bypasses the `data` event and reads the socket directly, until a second `data`
+  // listener is added. So add `onData` first.
   socket.on('data', onData).off('data', parse);
   return parse;
 }

@@ -12,7 +12,10 @@ export function thisProcess(): ProcessInfo {
   return { host: os.hostname(), pid: process.pid, unixMs: () => Date.now() };
 }
 
-/** For code that must not read the clock of the machine, as `new Date()` would. */
+/**
+ * Converts a given time to a Date, for code in which `new Date` is forbidden because it can read
+ * the machine's clock.
+ */
 export function toDate(time: number | string): Date {
   return new Date(time);
 }

@@ -17,6 +17,7 @@ export function startThread(
   const NODE_OPTIONS = given.replace(PRELOAD, (option) => (option.includes('.pnp.') ? option : ''));
   // Under `node --watch`, the thread would otherwise send a message for each module that it loads.
   const env = { ...process.env, NODE_OPTIONS, WATCH_REPORT_DEPENDENCIES: '' };
-  // A thread cannot start with some arguments of the process, such as --input-type.
+  // Pass no `execArgv`, because some arguments of the process, such as --input-type, would prevent
+  // the thread from starting.
   return new Worker(path, { ...options, execArgv: [], env });
 }

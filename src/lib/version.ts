@@ -31,7 +31,8 @@ export const ETCD_VERSION = '3.7.1';
 export const ETCD_CLUSTER_VERSION = `${withoutPatch(ETCD_VERSION)}.0`;
 
 /**
- * The advice for a cluster with members that run 0.2.0, which this build is not compatible with.
+ * The advice that errors give when some members still run 0.2.0. This build is not compatible with
+ * that release.
  */
 export const UPGRADE_THROUGH_BRIDGE =
   'upgrade all members to 0.3.0 first; see docs/how-to/upgrade.md, "From 0.2.0"';

@@ -49,8 +49,9 @@ export interface Location {
 }
 
 /**
- * The host of the first peer URL. Unlike the host name, it is the same for containers that publish
- * their ports on one machine, and it is known for a member that has never started.
+ * The host of the first peer URL. It identifies the machine better than the operating system's host
+ * name: containers that publish their ports on one machine share it, and it is known even for a
+ * member that has never started.
  */
 export function hostOf({ peerURLs: [url = ''] }: Location): string {
   return /^https?:\/\/(.+):\d+/i.exec(url)?.[1] ?? 'localhost';

@@ -25,7 +25,10 @@ export interface SelfManagedPolicy extends SelfManagementConfig {
 export interface StaticPolicy {
   readonly kind: 'static';
   readonly state: 'new' | 'existing';
-  /** An error here matters only to a process without data. */
+  /**
+   * The parsed `--initial-cluster`, or the error in it. Only a process without data reports the
+   * error.
+   */
   readonly bootstrap: Bootstrap | ConfigError;
 }
 
@@ -41,7 +44,7 @@ export type NewIdentity = Pick<
 export interface JoiningState {
   /** What this process answers to surveys, including its backups. */
   readonly own: Replica;
-  /** The latest answers of all surveys, the oldest first. */
+  /** The most recent answers from all surveys so far, oldest first. */
   readonly recent: readonly SurveyAnswer[];
   /** Whether another process has ever answered that it has a backup location. */
   readonly hasSeenOffer: boolean;
@@ -52,17 +55,17 @@ export interface JoiningState {
 export interface Wait {
   readonly kind: 'wait';
   readonly reason: string;
-  /** The replica still agrees to its proposal. */
+  /** Whether the replica, while it waits, still agrees to the bootstrap that it has proposed. */
   readonly isProposing?: boolean;
-  /** The start fails with this reason unless the wait ends soon. */
+  /** Whether the wait has a time limit. When the limit expires, the start fails with `reason`. */
   readonly isLimited?: boolean;
 }
 
 export type JoiningDecision =
   | Wait
   /**
-   * Agree to a bootstrap by the first replica in `proposal`. If `bootstrapper` is undefined, that
-   * is this replica.
+   * Agree that the first replica in `proposal` bootstraps the cluster. `bootstrapper` is the answer
+   * of that replica, or undefined if this replica is the first itself.
    */
   | {
       readonly kind: 'propose';
@@ -111,8 +114,9 @@ export interface MemberState {
   /** How long the member has been running, in election timeouts. */
   readonly runningTimeouts: number;
   /**
-   * A replica that starts at a new address may be a copy that is meant for another cluster. So it
-   * does not use the listed URLs of these peers until its own discovery has shown the cluster.
+   * The peers whose URLs in the member list this member does not use yet. A replica that starts at
+   * a new address may be a copy that is meant for another cluster, so it waits until its own
+   * discovery has found the cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }
@@ -124,14 +128,20 @@ export interface Stay {
   readonly kind: 'stay';
   /** The members that have answered, with their present URLs. */
   readonly peers: readonly PeerAddress[];
-  /** Discovery has shown an unconfirmed peer at its listed address. */
+  /**
+   * Whether discovery has found one of `MemberState.unconfirmedPeers` at its address in the member
+   * list, which shows that this member is not a copy.
+   */
   readonly isConfirmed: boolean;
   /** The members that have answered only at addresses that discovery does not show. */
   readonly undiscovered: readonly bigint[];
   /** A peer that has recorded the removal of this member, but has no leader to confirm it. */
   readonly removalKnownBy: bigint | undefined;
   readonly secondCluster: MemberAnswer | undefined;
-  /** A repair that the member ignores. */
+  /**
+   * The answer from a repaired cluster that this member ignores, because the repair was based on
+   * outdated users and roles.
+   */
   readonly outdatedRepair: SurveyAnswer | undefined;
   /** A member of another, working cluster. Set only while this cluster has lost its majority. */
   readonly otherLeader: SurveyAnswer | undefined;
@@ -146,12 +156,15 @@ export interface UnusableState {
 }
 
 export type UnusableDecision =
-  /** The next survey also asks these URLs. */
+  /** `leaderUrls` are further URLs that the next survey must ask. */
   | (Wait & { readonly leaderUrls: readonly string[] })
   /** `fail` means that there is no other replica that could replace the data. */
   | { readonly kind: 'setAside' | 'fail' };
 
-/** A member that has nothing to lose gives up its cluster. Its data are deleted. */
+/**
+ * Ends a member that gives up its cluster because the voters are gone. The member has nothing to
+ * lose, so its data are deleted.
+ */
 export class AbandonedClusterError extends MemberError {}
 
 export class AddressChangedError extends MemberError {

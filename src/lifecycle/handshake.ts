@@ -72,7 +72,8 @@ export class MemberHandshake implements Handshake {
     const isCopy = isOtherProcess && (await caller.isRunning(published.id));
     const introduction = this.introduce(fromId, isForEntries);
     if (!isCopy) return { introduction, refusal: this.#compareIncarnations(theirs) ?? undefined };
-    // A caller stops when a peer knows another incarnation of it with the same number.
+    // Report the caller's incarnation number with the id of the running process. The caller
+    // concludes from the different id that it is a copy, and stops.
     return {
       introduction: { ...introduction, knownIncarnation: { ...incarnation, id: published.id } },
       refusal: denied(
@@ -120,8 +121,8 @@ export class MemberHandshake implements Handshake {
     const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
     const { fromId } = theirs;
     if (isRemoved(fromId)) {
-      // A 0.3.0 caller stops when it receives REMOVED_TEXT, without checking whether the claim may
-      // be wrong.
+      // Send REMOVED_TEXT only if the removal is certain, because a caller that runs 0.3.0 stops on
+      // this text without checking it.
       const own = identity.credentialsFor(fromId);
       const isCertain = relate(theirs, own) === 'same' && own.hasLeader;
       return isCertain ? REMOVED_TEXT : 'the member was removed, but perhaps in another timeline';

@@ -31,10 +31,11 @@ import {
   type SurveyAnswer,
 } from './survey.js';
 
-/** Between two surveys of a process that waits. */
+/** The delay between two surveys while a process waits. */
 export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
 /**
- * How long a limited wait lasts. The peers may be busy, or may not have applied the addition yet.
+ * The time limit of a wait with `isLimited`. The start does not fail at once, because the peers may
+ * be busy, or may not have applied the addition of this member yet.
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
@@ -55,16 +56,18 @@ interface JoiningMemberParts extends Environment {
 }
 
 /**
- * A process without data. It surveys the others and follows the rules until it has a cluster.
+ * A process without data. It surveys the others and carries out what joining-rules.ts or
+ * static-rules.ts decide, until it has a cluster.
  *
- * Invariant: the id of a replica belongs to one proposal and one bootstrapper, the replica that
- * creates the cluster. A replica that agrees to a different proposal or bootstrapper draws a new
- * id, so a bootstrapper that is slow, or returns after a crash, cannot count on that replica any
- * more. No bootstrapper has a majority alone, unless one voter is wanted.
+ * Invariant: under one id, a replica agrees to only one proposal and one bootstrapper (the replica
+ * that creates the cluster). A replica that agrees to a different proposal or bootstrapper draws a
+ * new id, so a bootstrapper that is slow, or returns after a crash, cannot count on that replica
+ * any more. A bootstrapper is never a majority by itself, unless the cluster is configured to have
+ * a single voter.
  */
 export class JoiningMember {
   #id: bigint;
-  /** The proposal and the bootstrapper to which the id belongs. */
+  /** The proposal and the bootstrapper that this replica has agreed to under its current id. */
   #promised: readonly string[] = [];
   #bootstrapperId = 0n;
   #isProposing = false;
@@ -78,7 +81,10 @@ export class JoiningMember {
     this.#id = isStatic ? requireBootstrap(policy).memberId : randomId(parts.random);
   }
 
-  /** The answer to other processes. It must not be given after `run` has resolved. */
+  /**
+   * Returns this process's answer to the surveys of other processes. Must not be used after `run`
+   * has resolved.
+   */
   describe(): Replica {
     const { peerURLs, restorer, settings } = this.parts;
     const policy = this.parts.policy();
@@ -107,7 +113,7 @@ export class JoiningMember {
       const found = await survey(discovery, this.#id, [...formerPeerUrls, ...known], timeoutMs);
       signal.throwIfAborted();
       if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
-      // A replica counts as long as it answers, even if discovery no longer shows it.
+      // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
       // A bootstrap needs all answers anyway, so raise the timeout instead of repeating calls that
       // time out.
@@ -190,8 +196,8 @@ export class JoiningMember {
   async #request(members: readonly MemberAnswer[]): Promise<NewIdentity | Wait> {
     const { random, peerURLs, network, signal } = this.parts;
     const { url, cluster } = members[random.below(members.length)] as MemberAnswer;
-    // An earlier request succeeded, but its response was lost and the leader has since removed the
-    // id.
+    // If the id is listed as removed, an earlier request succeeded but its response was lost, and
+    // the leader has since removed that member. A removed id cannot be added again.
     if (cluster.removedIds.includes(this.#id)) this.#id = randomId(random);
     try {
       const joined = await network.admit(url, { id: this.#id, peerURLs }, signal);
@@ -216,7 +222,10 @@ export class JoiningMember {
     return { ...identity, firstRevision: decision.firstRevision ?? firstRevision() };
   }
 
-  /** A data directory belongs to one cluster id. So two members that restore never mix data. */
+  /**
+   * Restores a backup as a new cluster with a random id. If two members restore at the same time,
+   * they get different cluster ids, so their data never mix.
+   */
   async #restore({ members, choice }: JoiningDecision & { kind: 'restore' }) {
     const { location } = choice;
     const { random, restorer, onWait } = this.parts;

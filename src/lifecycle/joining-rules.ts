@@ -29,7 +29,7 @@ import {
   toCandidate,
 } from './survey.js';
 
-/** How `--join` must be set instead of the address of a load balancer. */
+/** The advice for an operator who has given `--join` the address of a load balancer. */
 const EACH_ADDRESS =
   'give --join the addresses of the replicas, or a name that resolves to all of them, ' +
   'such as a headless service';
@@ -47,8 +47,8 @@ export function decideSelfManaged(
   const { answers } = found;
   const members = answers.filter(hasCluster);
   if (members.length > 0) return join(own.id, members);
-  // The median applies, because a single replica with a different `--voters` must not decide for
-  // the cluster, even if it creates the cluster.
+  // Use the median of all `--voters` values, because a single replica with a different value must
+  // not decide for the cluster, even if that replica is the bootstrapper.
   const options = [policy.voters, ...answers.flatMap(({ voters }) => voters || [])];
   const voters = options.sort((a, b) => a - b)[Math.floor(options.length / 2)] ?? policy.voters;
   const obstacle = obstacleToBootstrap(state, found, { ...policy, voters });
@@ -88,7 +88,10 @@ function join(memberId: bigint, members: readonly MemberAnswer[]): JoiningDecisi
   return { kind: 'request', members: led };
 }
 
-/** Once all members have started, only a 0.2.0 member can keep the command version from rising. */
+/**
+ * Whether the answer comes from the leader of a cluster in which a member runs 0.2.0. Once all
+ * members have started, only such a member can keep the command version from rising.
+ */
 function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean {
   const haveAllStarted = cluster.members.every(({ name }) => name !== '');
   return id === leaderId && haveAllStarted && cluster.commandVersion === FIRST_COMMAND_VERSION;
@@ -96,7 +99,7 @@ function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean 
 
 function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): string {
   const { cluster } = first;
-  // A member with --initial-cluster does not name its leader.
+  // A member that has a leader but does not name it in its answer runs with --initial-cluster.
   const unmanaged = members.find((one) => !one.cluster.isLeaderless);
   if (unmanaged) {
     return `${unmanaged.url} does not run with --join; restart the members with --join`;
@@ -154,8 +157,9 @@ function obstacleToBootstrap(
   if (shared !== undefined) return `several replicas advertise ${shared}; give each its own URL`;
   const { voters } = policy;
   if (urls.length >= voters) return null;
-  // A load balancer may always choose the same replica. If the operator then lowered the number of
-  // voters, each replica would bootstrap its own cluster.
+  // If a load balancer may be involved, do not advise lowering the number of voters. The balancer
+  // may hide the other replicas by always choosing the same one, and each replica would then
+  // bootstrap its own cluster.
   const [forwarded] = indirect;
   const otherwise = forwarded
     ? `. If ${forwarded.url} is a load balancer, ${EACH_ADDRESS}`
@@ -167,8 +171,9 @@ function obstacleToBootstrap(
 }
 
 /**
- * Requires more than one change, because a single change may only mean that another replica has
- * taken over the address.
+ * Whether different replicas take turns answering at `url`. The answering replica must have changed
+ * more than once, because a single change may only mean that another replica has taken over the
+ * address.
  */
 function isLoadBalancer(url: string, recent: readonly SurveyAnswer[]): boolean {
   const replicas = recent.filter((answer) => answer.url === url).map(primaryUrl);
@@ -231,8 +236,9 @@ function firstVoters(
 }
 
 /**
- * All initial members must begin with the same records. Each member publishes its remaining fields
- * when it starts. If a member never starts, the autopilot must be able to replace it.
+ * All initial members must begin with the same records. So a record has only the id and the peer
+ * URLs, and each member publishes its other fields when it starts. Until then the member counts as
+ * temporary, so that the autopilot can replace it if it never starts.
  */
 function toInitialMember({ id, peerURLs }: Pick<MemberRecord, 'id' | 'peerURLs'>): MemberRecord {
   return {

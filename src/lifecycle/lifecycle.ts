@@ -24,13 +24,17 @@ import { setDataAside } from './set-aside.js';
 import { survey } from './survey.js';
 
 /**
- * The states in which a process can be when it has no member. docs/design/lifecycle.md draws them,
- * together with `joining`, `starting` and `running`, which follow `opening`.
+ * The states in which a process can be when it has no member. The diagram in
+ * docs/design/lifecycle.md shows them, together with `joining`, `starting` and `running`, which
+ * follow `opening`.
  */
 type State =
   /** Opens the data directory, and repairs the cluster if an operator has asked for it. */
   | { readonly name: 'opening'; readonly repair: RepairTrigger | null }
-  /** Its data are damaged or superseded, and are kept until the cluster can do without them. */
+  /**
+   * The member's data are damaged or superseded. They are kept until the cluster can do without
+   * them.
+   */
   | { readonly name: 'unusable'; readonly error: Error }
   /** Empties the data directory. */
   | { readonly name: 'emptying'; readonly reason: MemberError; readonly isKept: boolean }
@@ -56,7 +60,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   // A member of a static cluster cannot join by itself.
   if (isStatic) return failed;
 
-  // With --wal-dir, a missing log is more likely a disk that is not mounted.
+  // With --wal-dir, a missing log does not count as lost, because its disk is probably just not
+  // mounted.
   const isLogLost = error instanceof LogElsewhereError && !hasWalDir;
   if (isDamage(error) || isLogLost) {
     return member === 'starting' ? { name: 'unusable', error } : failed;
@@ -64,7 +69,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   if (!(error instanceof MemberError)) return failed;
   const emptying = (isKept: boolean) => ({ name: 'emptying', reason: error, isKept }) as const;
   if (error instanceof AbandonedClusterError) return emptying(false);
-  // Empty databases must not replace data that were set aside earlier.
+  // Discard the databases of an empty member instead of setting them aside, where they would
+  // replace the data that were set aside earlier.
   const isEmpty = member === 'empty';
   if (isSupersededError(error)) return isEmpty ? emptying(false) : { name: 'unusable', error };
   const hasEnded = error.code === 'MEMBER_REMOVED' || error.code === 'MEMBER_REPLACED';
@@ -72,8 +78,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
 }
 
 /**
- * The members that a process runs, one after the other. The daemon, embedded nodes and the
- * simulator all use this class.
+ * Runs the members of a process, one after the other. The daemon, embedded nodes and the simulator
+ * all use this class.
  *
  * Invariant: at most one member runs, and none after `stop` has resolved.
  */
@@ -88,9 +94,15 @@ export class Lifecycle<Served> {
   readonly #stopping = new AbortController();
   #restart: Promise<void> = Promise.resolve();
   #stop: Promise<void> | undefined;
-  /** The URLs of the last member's peers. After a repair, discovery may not show the new leader. */
+  /**
+   * The URLs of the previous member's peers. They are asked in addition to discovery, which may not
+   * show the new leader after a repair.
+   */
   #formerPeerUrls: readonly string[] = [];
-  /** The latest member. It is reset when the next start reaches the point where it may repair. */
+  /**
+   * The latest member. The next start clears it just before it carries out any requested repair, so
+   * that `stop` can tell whether it has cancelled an accepted repair.
+   */
   #member: Member | null = null;
 
   private constructor(private readonly ports: LifecyclePorts<Served>) {}
@@ -253,13 +265,13 @@ export class Lifecycle<Served> {
     const { signal } = this.#stopping;
     const isEmpty = member.consensus.configuration.voters.length === 0;
     const next = this.#stateAfter(error, isEmpty ? 'empty' : 'running');
-    // Nothing is closed first, because a disk that has failed may hang.
+    // Report the failure without closing anything first, because closing can hang on a failed disk.
     if (next.name === 'failed') return onFailure(asError(error));
-    // The process is stopping. A member that leaves its cluster on stop is removed during that
-    // time.
+    // Do not start another member if the process is stopping. A member that leaves its cluster on
+    // stop gets here when its removal is applied.
     if (signal.aborted) return;
-    // A copy must not join the cluster of its original, unless its own discovery shows that
-    // cluster.
+    // Forget the peers if the data were superseded. This replica may be a copy, which must not join
+    // the cluster of the original unless its own discovery finds that cluster.
     this.#formerPeerUrls = isSupersededError(error) ? [] : monitor.addresses.confirmedUrls;
     this.#restart = this.#restart
       .then(() => this.#resources.close())
@@ -270,8 +282,8 @@ export class Lifecycle<Served> {
   }
 
   /**
-   * The replica answers no surveys in this state, so that no other replica assumes it is empty and
-   * bootstraps a cluster.
+   * Waits until the unusable data can be set aside. Meanwhile the replica answers no surveys, so
+   * that the other replicas do not take it for an empty replica and bootstrap a cluster.
    */
   async #awaitReplacement(error: Error, signal: AbortSignal): Promise<State> {
     const { clock, logger, network, waiting, folders, policy, settings } = this.ports;

@@ -31,7 +31,10 @@ import {
   type SurveyAnswer,
 } from './survey.js';
 
-/** The first reason to leave that applies ends the member. */
+/**
+ * Decides whether the member stays or leaves. If it has several reasons to leave, returns the
+ * first.
+ */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
   const { own, unconfirmedPeers } = state;
   // A member that may be a copy trusts only what its own discovery shows.
@@ -42,7 +45,8 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   const repairs = members
     .filter(({ cluster }) => relate(own.cluster, cluster) === 'successor')
     .filter(({ cluster }) => !cluster.members.some(({ id }) => id === own.id));
-  // A repair that was ignored does not count as another cluster.
+  // Skip clusters that a repair has created from this one, because `whyReplaced` decides about
+  // those.
   const otherLeader = hasLostMajority(state, found)
     ? members.filter(hasLeader).find(({ cluster }) => relate(own.cluster, cluster) !== 'successor')
     : undefined;
@@ -66,7 +70,9 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
-    // A peer that has moved too may be another copy, and a newer peer may have joined the copies.
+    // Only a peer that was listed at the start, and still runs at its listed address, confirms the
+    // cluster. A peer that has moved may be a copy too, and a peer that was added later may have
+    // joined a cluster of copies.
     isConfirmed: peers.some(
       (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
@@ -92,8 +98,8 @@ function peersIn({ own }: MemberState, answers: readonly SurveyAnswer[]): Member
 }
 
 /**
- * If the repairing member had missed changes of users and roles, the repair may have been
- * unauthorized.
+ * Whether the member that performed a repair had missed changes of users and roles that this member
+ * knows. If so, the repair may have been unauthorized.
  */
 function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: MemberAnswer): boolean {
   const place = cluster.timeline?.ancestors.indexOf(own.cluster.timeline?.id ?? 0n) ?? -1;
@@ -101,9 +107,10 @@ function hasOutdatedUsers({ own, authVersion }: MemberState, { cluster }: Member
 }
 
 /**
- * A repair has replaced the cluster, and the new cluster has a leader. This applies even while the
- * member has a leader. A member leaves its cluster when it performs a repair. So if that member
- * still runs in this cluster, the repair was made from a copy of its data and replaces nothing.
+ * Returns a reason to leave if a repair has replaced this cluster and the new cluster has a leader,
+ * even if this member has a leader too. There is one exception. The member that performs a repair
+ * leaves its old cluster. If that member still runs in this cluster, the repair was made from a
+ * copy of its data and does not replace this cluster.
  */
 function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberAnswer[]) {
   const running = peers.map(({ id }) => id);
@@ -118,7 +125,11 @@ function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberA
   );
 }
 
-/** Of two processes with one ID, the one with a leader stays, or else the one at the listed URL. */
+/**
+ * Returns a reason to leave if `other`, which has a leader, runs with the same member ID. This
+ * process stays only if it has a leader too, and even then it leaves if `other` runs at the listed
+ * URL and this process does not.
+ */
 function whyCopy({ own }: MemberState, other: MemberAnswer) {
   const { members } = own.cluster;
   const isOtherListed = hasMoved(own, members) && !hasMoved(other, members);
@@ -131,8 +142,10 @@ function whyCopy({ own }: MemberState, other: MemberAnswer) {
 }
 
 /**
- * The member has missed its removal. A member with a leader learns the truth from its log. A peer
- * without a leader does not count, because its log may have diverged from the majority's log.
+ * Returns a reason to leave if a peer reports that this member was removed. The report is ignored
+ * if this member has a leader, because it would then learn of a removal from its own log. It is
+ * also ignored if the peer has no leader, because the peer's log may have diverged from the
+ * majority's log.
  */
 function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
   const isRemoved = members
@@ -143,11 +156,12 @@ function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
 
 /**
  * A temporary directory may be left over from a cluster that has ended. The member leaves if its
- * cluster has had no leader since the start, and a newer cluster has one.
+ * cluster has had no leader since the member started, and a newer cluster has a leader.
  *
- * The other cluster may be the one that is left over, because its only voter leads at once. Without
- * `dataDir`, the first revision of a cluster grows with time, so the cluster with the higher
- * revision is the newer one.
+ * Having a leader does not prove that the other cluster is newer, because a left-over cluster with
+ * a single voter elects a leader at once. So the revisions are compared: without `dataDir`, a
+ * cluster's first revision is derived from the clock, and the newer cluster has the higher
+ * revision.
  */
 function whyLeftOver(
   { own, hasHadLeader }: MemberState,
@@ -167,7 +181,8 @@ function whyLeftOver(
 
 /**
  * A member that has nothing to lose gives up a cluster whose voters are gone, as after a crash in
- * the middle of a bootstrap. It waits until it could join or bootstrap another cluster.
+ * the middle of a bootstrap. The member does so only once its replica could join or bootstrap
+ * another cluster.
  */
 function whyAbandoned(
   state: MemberState,
@@ -187,7 +202,8 @@ function whyAbandoned(
 
 /** Whether no member of this cluster has a leader, and those that answer cannot elect one. */
 function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
-  // A member keeps its ID when it repairs its cluster, or is restored.
+  // Ignore answers from other clusters even if their member ID is one of this cluster's, because a
+  // member keeps its ID when it repairs its cluster or is restored.
   const present = [own, ...answers].filter(
     ({ cluster }) => cluster === undefined || isSameCluster(own.cluster, cluster),
   );
@@ -207,7 +223,8 @@ function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Surv
   return (
     [...discovered, ...withOwnId]
       .filter(hasCluster)
-      // After a repair, the other remaining members need a moment to notice it.
+      // Ignore leaderless members of the cluster that a repair has replaced with this one, because
+      // they need a moment to notice the repair.
       .filter((other) => hasLeader(other) || relate(own.cluster, other.cluster) !== 'predecessor')
       .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster))
   );
@@ -215,7 +232,7 @@ function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Surv
 
 /**
  * Damaged or superseded files may be the last copy of some entries. So they are kept until
- * discovery shows that their cluster has a leader without them.
+ * discovery shows that their cluster has a leader, and therefore does not need these files.
  */
 export function decideForUnusableData(
   { marker, memberName, error }: UnusableState,
@@ -225,21 +242,25 @@ export function decideForUnusableData(
   const isOwnCluster = ({ leaderId, cluster }: MemberAnswer): boolean => {
     const { members, removedIds } = cluster;
     if (!marker) return members.some(({ id, name }) => name === memberName && id !== leaderId);
-    // A repair also lists the ID among the removed IDs.
+    // Include the removed IDs, because a cluster that was repaired without this member lists its ID
+    // there.
     const ids = [...members.map(({ id }) => id), ...removedIds];
     if (!ids.includes(marker.memberId)) return false;
-    // The clusters that a repair has replaced know the ID too, but lack the later entries. The
-    // timeline of a repaired cluster has the ID of that cluster.
+    // If this member has repaired its cluster, accept only the repaired cluster and its
+    // descendants. The replaced cluster lists the member's ID too, but lacks the later entries. A
+    // repair gives the new cluster and its timeline the same ID, so the cluster ID can be looked up
+    // among the ancestors.
     const lineage = [cluster.clusterId, ...(cluster.timeline?.ancestors ?? [])];
     return !hasRepaired(marker) || lineage.includes(marker.clusterId);
   };
-  // The leader may be the original of which this replica is a copy.
+  // Include the answers with this replica's own ID, because the leader may be the member from which
+  // this replica's data were copied.
   const members = [...answers, ...withOwnId].filter(hasCluster).filter(isOwnCluster);
   // A follower may name a leader that has just failed, so the leader itself must answer.
   if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
 
   const isDamaged = !isSupersededError(error);
-  // The replica's own address counts as one gap.
+  // Allow one gap, because this replica answers no surveys now, not even its own.
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };

@@ -39,8 +39,9 @@ interface MonitorParts extends Environment {
 }
 
 /**
- * Surveys the other processes on behalf of a member, and follows the rules: it stops the member, or
- * keeps it connected. It also answers their surveys.
+ * Surveys the other processes on behalf of a member, and carries out what member-rules.ts decides:
+ * it either stops the member or keeps it connected to its peers. It also answers the surveys of
+ * other processes.
  */
 export class MemberMonitor {
   readonly handshake: MemberHandshake;
@@ -78,7 +79,7 @@ export class MemberMonitor {
   /** Called with the peers in the member list at the start, and after each change. */
   setListed(peers = this.addresses.listed): void {
     const { addresses } = this;
-    // Discovery may lack a new member.
+    // When a member was added, survey again soon to check that discovery shows it.
     if (peers.length > addresses.listed.length) this.#report.isCalm = false;
     addresses.listed = peers;
     this.parts.setPeers(addresses.current);
@@ -112,7 +113,10 @@ export class MemberMonitor {
     };
   }
 
-  /** Adds a replica that asks for it, if it answers at its URLs. This check catches a wrong URL. */
+  /**
+   * Adds a replica that asks to join. First checks that the replica answers at each of its peer
+   * URLs, to catch a wrong URL.
+   */
   async admit(args: AdmitArgs): Promise<ClusterDescription> {
     const { network, signal } = this.parts;
     for (const url of args.peerURLs) {
@@ -128,8 +132,9 @@ export class MemberMonitor {
   // Surveys
 
   /**
-   * Call this before the member starts. A sole voter needs no peer to lead, so a copy of its data
-   * or old temporary files would accept writes until the first survey.
+   * Call this before the member starts. A sole voter becomes the leader without any peer. Without
+   * this check, one that starts from copied data or from old temporary files would accept writes
+   * until its first survey.
    *
    * @throws the reason why the member must not start
    */
@@ -153,8 +158,9 @@ export class MemberMonitor {
   }
 
   /**
-   * Delays the first election of a static cluster until the other initial members have answered. A
-   * member with data of another cluster may be restarting at this moment.
+   * Delays the first election of a static cluster until the other initial members have answered.
+   * One of them may have the data of another cluster, and may be silent only because it is
+   * restarting.
    */
   async awaitInitialMembers(): Promise<void> {
     const { member } = this;
@@ -229,7 +235,8 @@ export class MemberMonitor {
     const { member } = this;
     const { auth, consensus, identity, electionTimeoutMs } = member;
     const { lastIndex } = consensus.log;
-    // An automatic restore can be repeated. A manual one creates members without `management`.
+    // Only an automatic restore counts, because it can be repeated. A manual restore is recognized
+    // by its members, which have no `management`.
     const isRestored =
       identity.timeline.origin !== 0n && member.members().some(({ management }) => management);
     this.#observeLeader();
@@ -259,7 +266,8 @@ export class MemberMonitor {
   /** The most recent of the peers' member lists. */
   async #askForMembers(): Promise<readonly PeerAddress[] | null> {
     const { answers } = await this.#ask(allUrls(this.addresses.current));
-    // Each membership change adds a member or a removed ID.
+    // Find the most recent list by counting the additions and removals behind it. Each current
+    // member stands for one addition, and each removed ID for an addition and a removal.
     const changes = ({ members, removedIds }: ClusterDescription) =>
       members.length + 2 * removedIds.length;
     const [latest] = answers

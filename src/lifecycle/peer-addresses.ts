@@ -12,15 +12,18 @@ import { allUrls } from './survey.js';
  * cluster of its original.
  *
  * A replica uses the addresses that discovery shows until it has a leader and the member list has
- * its present URLs. So of any two members, either one finds the other by discovery, or both are in
- * the list. A connection in one direction is enough.
+ * its current URLs. So any two members can connect: either one of them finds the other through
+ * discovery, or the member list has the current URLs of both. A connection in one direction is
+ * enough.
  *
  * A replica that starts at a new address may be a clone. All its peers are then unconfirmed, and it
  * calls only those that discovery shows. This ends when discovery shows a peer at its listed
  * address, or when the member list has new addresses for all of them.
  */
 export class PeerAddresses {
-  /** The peers in the member list, and in the log. */
+  /**
+   * The peers in the member list, including those whose addition is in the log but not applied yet.
+   */
   listed: readonly PeerAddress[];
   /** The peers as they were listed at the start. Empty unless this member may be a clone. */
   unconfirmed: readonly PeerAddress[];
@@ -64,12 +67,16 @@ export class PeerAddresses {
     return listed.filter((id) => !this.#found.has(id) && !this.member.kv().removedMembers.has(id));
   }
 
-  /** Returns to the URLs in the member list. Call it when the member has a leader and is listed. */
+  /**
+   * Switches from the discovered URLs back to the URLs in the member list. Call it when the member
+   * has a leader and the list has its current URLs.
+   */
   useMemberList(): void {
     const { member, listed, unconfirmed } = this;
     const hasList = member.members().some(({ id }) => id === member.memberId);
     if (!hasList || this.#found.size + unconfirmed.length === 0) return;
-    // A URL that has not changed since the start may lead to the original of a cloned peer.
+    // Do not switch while an unconfirmed peer is still listed with the URLs that it had when this
+    // member started. If that peer was cloned too, those URLs lead to its original.
     const isStillListed = (peer: PeerAddress) =>
       listed.some(({ id }) => id === peer.id) && !hasMoved(peer, listed);
     if (unconfirmed.some(isStillListed)) return;
@@ -95,7 +102,8 @@ export class PeerAddresses {
     if (!this.hasMoved || member.consensus.leaderId === null) return;
     const { peerURLs } = own;
     try {
-      // Its own address comes last, because after a restart it would use all listed URLs.
+      // Update the peers' addresses before this member's own. Once its own new address is listed, a
+      // restarted member no longer suspects that it is a clone, and calls all listed URLs.
       for (const peer of this.#mayBeClone ? this.#found.values() : []) {
         if (!hasMoved(peer, member.knownMembers.list())) continue;
         await member.membership.change({ kind: 'update', ...peer });

@@ -57,17 +57,17 @@ export interface Network {
   discovery(signal: AbortSignal): Discovery;
   /** Like `Discovery.describe`, but checks the certificate as for a connection between members. */
   describePeer(url: string, signal: AbortSignal): Promise<Replica>;
-  /** Asks the member at `url` to add this replica. Rejects with the reason. */
+  /** Asks the member at `url` to add this replica. If it is not added, rejects with the reason. */
   admit(url: string, args: AdmitArgs, signal: AbortSignal): Promise<ClusterDescription>;
   /** Whether this machine has lost the address that it advertises, and has another one. */
   hasNewAddress(): Promise<boolean>;
 }
 
-/** The ports of a process that runs no member. */
+/** The network ports that a process serves while it runs no member. */
 export interface WaitingPorts {
-  /** Shows the reason in the log and in the readiness probe. */
+  /** Shows why the process is waiting, in the log and in the readiness probe. */
   report(reason: string): Promise<void>;
-  /** Answers surveys, until `closePeerPort`. May be repeated. */
+  /** Answers surveys, until `closePeerPort`. May be called more than once. */
   openPeerPort(describe: () => Replica): Promise<void>;
   closePeerPort(): Promise<void>;
   closeProbes(): Promise<void>;

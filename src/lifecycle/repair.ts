@@ -1,7 +1,7 @@
 /*
  * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
- * which it is the only member (docs/design/lifecycle.md). This happens before the member starts.
- * `raftkv repair` restarts a member for this purpose, after the checks of `Repair.plan`.
+ * which that member is the only one (docs/design/lifecycle.md). This happens before the member
+ * starts. `raftkv repair` restarts a member for this purpose, after the checks of `Repair.plan`.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
@@ -22,8 +22,9 @@ import { type MemberMarker, readMemberMarker, writeMemberMarker } from '../stora
 import { allUrls, ask, type Discovery } from './survey.js';
 
 /**
- * Added to the number of the last incarnation. The log may hold later incarnations, if this
- * directory is an older copy.
+ * A repair adds this to the member's last incarnation number, so that the next incarnation is
+ * higher than any in the log. If the data directory is an older copy, the log may hold later
+ * incarnations than the directory has recorded.
  */
 const SKIPPED_INCARNATIONS = 2 ** 32;
 
@@ -35,7 +36,7 @@ export interface RepairParts {
   readonly logger: Logger;
   /** Whether the process runs with `--force-new-cluster`, even if this is not its first member. */
   readonly hasFlag?: boolean;
-  /** Random. The id of the new cluster, and of its timeline. */
+  /** A random id for the new cluster, which is also the id of its timeline. */
   readonly newId: bigint;
   /** Milliseconds since 1970. */
   readonly wallClock: () => number;
@@ -44,9 +45,9 @@ export interface RepairParts {
 }
 
 /**
- * Call this before each start of a member. It repairs if there is a trigger, and completes a repair
- * that was interrupted. The flag takes effect only once. It can take effect again only after a
- * start without it.
+ * Call this before each start of a member. It repairs the cluster if `trigger` is set, and
+ * completes a repair that was interrupted. `--force-new-cluster` takes effect only once, and works
+ * again only after the process has been started without the flag.
  *
  * @throws MemberError MEMBER_CANNOT_REPAIR, or DamageError. In both cases the data are unchanged
  */
@@ -72,8 +73,9 @@ export async function repairIfDue(
 }
 
 /**
- * Call this for each member that starts while the flag is set, before it receives data. A replica
- * that has joined again has a new marker, and the flag must not act on that member either.
+ * Records that `--force-new-cluster` must not trigger a repair. Call this for each member that
+ * starts while the flag is set, before the member receives data. A replica that has joined again
+ * has a new member marker, which would otherwise let the flag take effect a second time.
  */
 export async function markFlagAsUsed(disk: Disk): Promise<void> {
   const marker = await readMemberMarker(disk);
@@ -113,9 +115,9 @@ async function repair(
         throw cannotRepair('a majority of the voters answers; remove --force-new-cluster');
       }
     }
-    // The repair is recorded after the checks, so that a rejected member can return to its cluster.
-    // It is recorded before the data change, because a member that is a majority by itself must
-    // never use the old cluster id.
+    // Record the repair after the checks, so that the member can return to its cluster if they
+    // reject the repair. Record it before changing the data, because once the member is the only
+    // voter, it must never run with the old cluster id.
     await record('begun');
     const revision = await keepOnlyMember(data, memberId, clusterId, parts);
     // The stage `done` keeps the flag from acting again at the next start.
@@ -147,8 +149,8 @@ async function keepOnlyMember(
   timelineId: bigint,
   { wallClock, logger }: RepairParts,
 ): Promise<number> {
-  // The caller was authorized against this version of the users. The later entries may not be
-  // committed.
+  // Read the version of the users and roles before replaying the log. The repair was authorized
+  // against this version, and the entries that are replayed next may never have been committed.
   const authVersion = keySpace.kv.auth.version;
   const unapplied = loaded.entries.filter(({ index }) => index > keySpace.kv.appliedIndex);
   const kv = await replay(keySpace.kv, unapplied, requireSupported, () => keySpace.reopen());
@@ -174,7 +176,8 @@ async function keepOnlyMember(
   await raftStore.compact({ index: kv.appliedIndex, term: kv.appliedTerm, configuration });
   await raftStore.saveKnownMembers(members.filter(({ id }) => id === memberId));
   await raftStore.saveTimeline({ ...kv.timeline, id: timelineId });
-  // The old cluster may have refused these data, but they are the only data of the new cluster.
+  // Clear `isRefused`. The old cluster may have refused these data as outdated, but they are the
+  // only data that the new cluster has.
   await raftStore.saveIncarnations({
     published: raftStore.incarnations.published + SKIPPED_INCARNATIONS,
     isRefused: false,

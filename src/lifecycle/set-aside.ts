@@ -8,7 +8,10 @@ export const SEEN_CLUSTER_FILE = 'seen-cluster';
 
 /** A data directory that no member uses. Its folder `set-aside` has the data of the last member. */
 export interface DataFolders extends Pick<Disk, 'writeFile'> {
-  /** The member whose data are there. Null if there is none, or its marker is damaged. */
+  /**
+   * Returns the marker of the member whose data are in `folder`, or null if the folder has no data
+   * or the marker is damaged.
+   */
   readMarker(folder: 'current' | 'setAside'): Promise<MemberMarker | null>;
   /** Moves the current data to `set-aside`, and deletes what was there. */
   moveAside(): Promise<void>;
@@ -19,16 +22,16 @@ export interface DataFolders extends Pick<Disk, 'writeFile'> {
 }
 
 /**
- * Records a cluster. From then on the replica never bootstraps a cluster, until an operator
- * declares the recorded cluster lost.
+ * Records that the replica has seen this cluster. From then on the replica never bootstraps a
+ * cluster, until an operator declares the recorded cluster lost.
  */
 export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigint): Promise<void> {
   return disk.writeFile(SEEN_CLUSTER_FILE, Buffer.from(`${formatId(clusterId)}\n`));
 }
 
 /**
- * Sets the data aside and records their cluster, because a replica that has kept data must never
- * bootstrap an empty cluster in their place.
+ * Sets the data aside and records their cluster, because a replica that still holds data of a
+ * cluster must never replace that cluster with an empty one.
  */
 export async function setDataAside(folders: DataFolders, nowMs: number): Promise<void> {
   const former = await folders.readMarker('current');

@@ -30,8 +30,8 @@ import {
 } from './survey.js';
 
 /**
- * A member that has no leader this many election timeouts after its start checks its data
- * directory.
+ * If a member still has no leader this many election timeouts after its start, it checks whether
+ * its data directory belongs to a different cluster than its peers.
  */
 const LEADERLESS_TIMEOUTS = 5;
 
@@ -53,8 +53,8 @@ export function decideStatic(
   const members = found.answers.filter(hasCluster);
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
-  // A member that was once replaced still has the state `existing` when all members have lost their
-  // data.
+  // A member with a backup location may restore even with the state `existing`. A member that once
+  // replaced another keeps that option, also after all members have lost their data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -95,15 +95,16 @@ export function addedMembers(
 }
 
 /**
- * The added members may have bootstrapped a cluster while they could not reach the original
- * cluster.
+ * Returns an error if the members that were added to `--initial-cluster` have bootstrapped a second
+ * cluster. They can do so while they cannot reach the original cluster.
  */
 function findClusterOfAdded(
   state: MemberState,
   answers: readonly MemberAnswer[],
   policy: StaticPolicy,
 ) {
-  // A repair shortens the member list, so the options only look extended.
+  // Skip the check after a repair. A repair shortens the member list, so `--initial-cluster` has
+  // more members than the list although nobody was added to it.
   const isRepaired = (state.own.cluster.timeline?.ancestors.length ?? 0) > 0;
   if (isRepaired || addedMembers(state, policy).length === 0) return null;
   const { memberId, clusterId } = requireBootstrap(policy);
@@ -146,7 +147,7 @@ function findWrongDirectory(
 
 /**
  * When all members have answered that they have no data, the one with the newest backup restores
- * it. Null if none has a backup.
+ * it. Returns null if no member has a backup.
  */
 function restore(own: Replica, { answers }: Survey, { members, memberId }: Bootstrap) {
   const silent = members.filter(
@@ -188,11 +189,15 @@ function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }:
   );
 }
 
-/** Checks that the other members do not belong to a cluster that runs without this one. */
+/**
+ * Throws if the answers show that this member must not start as an initial member: it was added
+ * later, has started before or was removed, or the other members belong to a different cluster.
+ */
 function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap): void {
   const { memberId, clusterId } = initial;
   const isOutnumbered = lacksMajority(initial.members, fromOtherClusters(clusterId, answers));
-  // A member that lags behind, or has no data, reports a lower version than its cluster has.
+  // Use the highest command version that a peer reports, because a member that lags behind or has
+  // no data reports a lower version than its cluster has.
   const versions = answers.flatMap(({ cluster }) =>
     cluster.clusterId === clusterId ? cluster.commandVersion : [],
   );
@@ -208,7 +213,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
           'start it with --initial-cluster-state existing',
       );
     }
-    // Ignore what a minority from another cluster knows about this member.
+    // Ignore what another cluster knows about this member, unless so many initial members belong to
+    // other clusters that the rest have no majority.
     if (!isSame && !isOutnumbered) continue;
     if (own) requireUnstarted(own);
     if (cluster.removedIds.includes(memberId)) {
@@ -221,7 +227,8 @@ function requireNewCluster(answers: readonly MemberAnswer[], initial: Bootstrap)
 }
 
 /**
- * A member that starts late in a running cluster bootstraps nothing, so it ignores other clusters.
+ * Returns an error if an initial member belongs to another cluster. The check is skipped if this
+ * member's cluster is already running, because a member that starts late bootstraps nothing.
  */
 function findOtherCluster(answers: readonly MemberAnswer[], clusterId: bigint) {
   const [other] = fromOtherClusters(clusterId, answers);
@@ -243,13 +250,19 @@ function fromOtherClusters(clusterId: bigint, answers: readonly MemberAnswer[]) 
   return answers.filter(({ cluster }) => cluster.clusterId !== clusterId);
 }
 
-/** Whether `voters` lack a majority without those at whose URLs another cluster answers. */
+/**
+ * Whether `voters` lack a majority after excluding each voter whose URL answers for another
+ * cluster.
+ */
 function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnswer[]): boolean {
   const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
   return voters.length - lost.length < majoritySize(voters.length);
 }
 
-/** Finds the cluster that this member was added to, and compares it with the list, as etcd does. */
+/**
+ * Finds the cluster that this member was added to, and compares its members with
+ * `--initial-cluster`, as etcd does.
+ */
 function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDecision {
   if (initial.members.length === 1) {
     throw new ConfigError(
@@ -262,8 +275,9 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
     const own = withOwnUrls(answer.cluster, initial);
     return own && describeMismatch(answer, initial) === null ? { ...answer.cluster, own } : [];
   });
-  // A member that lags behind may list a former member with the same URLs. If it has the same id,
-  // this member has started before.
+  // Prefer a record that has not started yet, because a lagging peer may still list a former member
+  // with the same URLs. If a started record has the same id as the chosen one, this member has
+  // started before, and is rejected below.
   const added = matching.find(({ own }) => own.name === '') ?? matching[0];
   if (added === undefined) {
     const reason =

@@ -7,7 +7,10 @@ const MAX_REPORTED_GAPS = 8;
 
 /** Reports the problems that surveys find, in the log and in the status of the member. */
 export class SurveyReport {
-  /** Whether the last routine survey had no gaps, and nothing that the next one must confirm. */
+  /**
+   * Whether the last routine survey had no gaps, and found no new problem that the next survey must
+   * confirm.
+   */
   isCalm = false;
   /* The problems of the last routine survey. */
   #hadGaps = false;
@@ -41,15 +44,16 @@ export class SurveyReport {
 
   /**
    * Each member reports the problems with its own `--join`, which matter only at the next
-   * bootstrap. The leader reports a split brain. Both clusters keep running, because only an
-   * operator can choose one.
+   * bootstrap. The leader also reports a second cluster (a split brain). In that case both clusters
+   * keep running, because only an operator can choose between them.
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;
     // A problem is reported only if two surveys find it, because a replica may just be starting.
     member.reporter.discoveryGaps = this.#hadGaps ? gaps.slice(0, MAX_REPORTED_GAPS) : [];
     this.#hadGaps = gaps.length > 0;
-    // A member that did not answer may be one of the gaps.
+    // If the survey has gaps, report no member as missing from discovery. The member may be behind
+    // one of the discovered addresses that did not answer.
     const absent = this.#hadGaps ? [] : undiscovered;
     const lacking = absent.filter((id) => this.#undiscovered.includes(id));
     this.#undiscovered = absent;

@@ -28,7 +28,10 @@ export type MemberAnswer = SurveyAnswer & { readonly cluster: ClusterDescription
 
 /** The result of asking all addresses once. */
 export interface Survey {
-  /** One for each other process, even if it answers at several addresses. Sorted by `url`. */
+  /**
+   * One answer for each other process, even if the process answers at several addresses. Sorted by
+   * `url`.
+   */
   readonly answers: readonly SurveyAnswer[];
   /** Like `answers`, but only for the discovered addresses. */
   readonly discovered: readonly SurveyAnswer[];
@@ -86,14 +89,17 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
   return survey({ discover: async () => urls, describe }, ownId);
 }
 
-/** Whether the network works. While a link is down, the routes show the wrong interface. */
+/**
+ * Whether any process has answered, which shows that the network works. Check this before looking
+ * for a new address, because the routing table shows the wrong interface while a link is down.
+ */
 export function hasAnswers({ answers, withOwnId }: Survey): boolean {
   return answers.length + withOwnId.length > 0;
 }
 
 /**
- * Keeps one answer per process and prefers direct answers, because any proxy can forward a call,
- * and a copy of a member answers at a different address than the known one.
+ * Keeps one answer per process, and prefers an answer from a URL that the process advertises. An
+ * answer from another URL may have come through a proxy, or from a copy of the member.
  */
 function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
   const preferred = [...answers.filter(isDirect), ...answers];
@@ -102,7 +108,10 @@ function oneForEach(answers: readonly SurveyAnswer[]): SurveyAnswer[] {
     .sort((a, b) => (a.url < b.url ? -1 : 1));
 }
 
-/** A copy of a member keeps its id when a repair turns it into a separate cluster. */
+/**
+ * Whether two answers come from the same member. The cluster ids are compared too, because a copy
+ * of a member keeps its member id when a repair turns it into a separate cluster.
+ */
 function isSameMember(one: SurveyAnswer, other: SurveyAnswer): boolean {
   if (one.id !== other.id) return false;
   return !one.cluster || !other.cluster || one.cluster.clusterId === other.cluster.clusterId;

@@ -38,9 +38,9 @@ export type AuthApi = Public<MemberAuth>;
  * One member of a cluster, as the gRPC services, the HTTP pages, the metrics and an embedding
  * application use it.
  *
- * A call fails with a KvError when the state machine refuses it; then it was not executed. It fails
- * with a MemberError when the member or the cluster cannot execute it; errors.ts lists the codes
- * that leave the outcome unknown.
+ * A call fails with a KvError when the state machine refuses it, in which case nothing was
+ * executed. A call fails with a MemberError when the member or the cluster cannot execute it;
+ * errors.ts lists the codes that leave the outcome unknown.
  *
  * While authentication is enabled, a call whose caller lacks the permission fails with
  * KV_PERMISSION_DENIED, KV_USER_EMPTY or KV_AUTH_OLD_REVISION.
@@ -69,9 +69,10 @@ export interface MemberApi {
    */
   readonly consensus: { readonly configuration: Configuration };
   /**
-   * Whether this member is the leader, and has applied both everything that was committed at least
-   * an election timeout ago and everything that its followers may have seen committed since. If a
-   * lease exists here, it has not expired, because a new leader extends all leases by an election
+   * Whether this member is the leader and its state is recent. It must have applied everything that
+   * was committed at least an election timeout ago, and also every later entry that its followers
+   * may already know to be committed. A lease that exists on such a member cannot have expired,
+   * even if a new leader was just elected, because a new leader extends all leases by an election
    * timeout.
    */
   readonly isUpToDate: boolean;
@@ -113,7 +114,7 @@ export interface MemberApi {
 
   /** The members of the cluster, sorted by id, as this member has applied them. */
   members(): readonly MemberRecord[];
-  /** The number of voters that a self-managed cluster should have. 0: it has no setting yet. */
+  /** The number of voters that a self-managed cluster should have, or 0 if that is not set yet. */
   readonly voterCount: number;
   /**
    * True while this member of a self-managed cluster has started and is waiting to be promoted to a
@@ -122,7 +123,10 @@ export interface MemberApi {
   readonly isAwaitingVote: boolean;
   /** Calls `listener` whenever a restore into the running cluster has replaced the data. */
   onRestored(listener: () => void): void;
-  /** Reads wait or fail until a snapshot or a restore has replaced the data. */
+  /**
+   * Whether a snapshot or a restore is replacing the data. Until it has finished, reads wait or
+   * fail.
+   */
   readonly isReplacingData: boolean;
   /**
    * Opens a copy of this member's data. The member continues to serve. Rejects with MEMBER_STOPPED,

@@ -19,12 +19,15 @@ export class MemberAuth {
     private readonly tokens: Tokens,
   ) {}
 
-  /** Read it again in each turn of the event loop, because a snapshot may replace it. */
+  /**
+   * The current users and roles. Do not keep the result beyond the current turn of the event loop,
+   * because a snapshot may replace it.
+   */
   get view(): AuthView {
     return this.context.kv().auth;
   }
 
-  /** Checks the permissions of `caller`. Null while authentication is disabled. */
+  /** Returns the permission checker for `caller`, or null while authentication is disabled. */
   permissionsFor(caller: Credentials | null): CallerPermissions | null {
     return this.context.kv().permissionsFor(caller);
   }
@@ -51,13 +54,15 @@ export class MemberAuth {
    * Whether this member is the leader and has not yet applied a change of users and roles that a
    * follower may already have acknowledged. A linearizable read waits for that change.
    *
-   * Every call runs this, so it examines each log entry at most once.
+   * This getter runs for every client request, so it remembers its progress and examines each log
+   * entry at most once.
    */
   get isBehind(): boolean {
     const { consensus, lastApplied } = this.context;
     if (!consensus.isLeader) return false;
     if (consensus.term !== this.#term) {
-      // Other leaders may have replaced the entries.
+      // Start the search again in a new term, because other leaders may have replaced the entries
+      // that were already searched.
       this.#term = consensus.term;
       this.#searchedIndex = this.#foundIndex = 0;
     }
@@ -73,8 +78,8 @@ export class MemberAuth {
 }
 
 /**
- * The application that embeds a member administers users and roles as this user, who exists while
- * authentication is enabled.
+ * The credentials with which an embedding application administers users and roles. The user root
+ * always exists while authentication is enabled.
  */
 export const AS_ROOT: Credentials = { user: ROOT, revision: null };
 

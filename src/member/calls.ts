@@ -11,7 +11,7 @@ import type { CallBudget, RequestProgress } from '../rpc/handlers.js';
  * interface.
  */
 export interface RequestContext extends RequestProgress {
-  /** The authenticated user; null or absent: not authenticated. */
+  /** The authenticated user. Null or absent if the caller is not authenticated. */
   readonly caller?: Credentials | null;
   /**
    * Milliseconds until the caller's deadline; without one the member's own timeout applies. A write
@@ -20,7 +20,7 @@ export interface RequestContext extends RequestProgress {
   readonly remainingMs?: number;
   /** See `CallContext`. */
   readonly unreadMs?: number;
-  /** Absent: the member makes the request itself. */
+  /** Absent if the request comes from the member itself, not from a client. */
   readonly budget?: CallBudget;
   /** Set while the call is traced. Called with the name of each step. */
   onStep?: (step: string) => void;
@@ -78,15 +78,21 @@ export function promised<T>(start: (done: Done<T>) => void): Promise<T> {
 /** The fields of etcd's WatchCreateRequest that the member needs. */
 export interface WatchRequest {
   readonly key: KeyString;
-  /** Empty: only `key`. A zero byte: all keys from `key` on. */
+  /** Empty to watch only `key`, or a zero byte to watch all keys from `key` on. */
   readonly rangeEnd: KeyString;
-  /** The first revision to report; 0: the one after the current. May lie in the future. */
+  /**
+   * The first revision to report, which may lie in the future. 0 means the revision after the
+   * current one.
+   */
   readonly startRevision: number;
   /** Each event also has the previous value, if the history still has it. */
   readonly prevKv: boolean;
   readonly noPut: boolean;
   readonly noDelete: boolean;
-  /** Owners take turns when their watches read history. Absent: the member itself. */
+  /**
+   * Who created the watch. Watches of different owners take turns reading history. Absent if the
+   * member itself created the watch.
+   */
   readonly owner?: Owner;
 }
 
@@ -119,7 +125,10 @@ export interface WatchListener {
    *   from history.
    */
   onEvents(events: readonly KeyChange[], revision: number, isPartial: boolean): boolean;
-  /** False: the listener would not take events now. None are reported until `Watch.resume`. */
+  /**
+   * Returns false if the listener cannot take events now. The member then reports none until
+   * `Watch.resume` is called.
+   */
   canReceive?(): boolean;
   /** The watch has ended, because a compaction removed history that it still needed. */
   onCompacted(compactRevision: number): void;
@@ -161,14 +170,14 @@ export interface LeaseGranted {
 }
 
 export interface LeaseRenewed {
-  /** 0: the lease does not exist, or has expired. */
+  /** The lease's TTL after the renewal, or 0 if the lease does not exist or has expired. */
   readonly ttlSeconds: number;
   /** The store's revision before the renewal, for the response header. */
   readonly revision: number;
 }
 
 export interface LeaseTimeToLive {
-  /** The remaining time, rounded down; -1: the lease does not exist. */
+  /** The remaining time, rounded down, or -1 if the lease does not exist. */
   readonly ttlSeconds: number;
   readonly grantedTtlSeconds: number;
   /** The encoded field `keys` of a LeaseTimeToLiveResponse. Empty unless requested. */

@@ -3,8 +3,8 @@ import type { MemberRecord } from '../kv/members.js';
 import { MemberError } from './errors.js';
 
 /**
- * A member that does not understand all commands of its cluster could apply them differently from
- * the others. It must stop before that, and must not start again.
+ * Throws if this member does not understand all commands of its cluster. Such a member could apply
+ * them differently from the others, so it must stop before it does, and must not start again.
  *
  * @param used the version of the cluster, see MemberTable
  * @throws MemberError MEMBER_OUTDATED
@@ -39,8 +39,8 @@ export function requireSupported(used: number, understood?: number): void {
 }
 
 /**
- * Whether the member last ran release 0.2.0. The version of the cluster does not show this, because
- * a new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
+ * Whether the member last ran release 0.2.0. The command version of the cluster cannot tell this,
+ * because a new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
  */
 export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
   return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;

@@ -18,12 +18,15 @@ export interface Environment {
   readonly random: Random;
   readonly disk: Disk;
   readonly transport: Transport;
-  /** Without it the member cannot compare its incarnations and its data with its peers. */
+  /**
+   * Sends requests to peers. Without it, the member cannot compare its incarnations and its data
+   * with theirs.
+   */
   readonly peerClient?: PeerClient;
   readonly logger: Logger;
   /**
-   * Called at each start of a member that may bootstrap a cluster. It neither votes nor campaigns
-   * until this resolves, and fails if it rejects.
+   * Called at each start of a member that may bootstrap a cluster. The member neither votes nor
+   * campaigns until the promise resolves, and fails if the promise rejects.
    */
   readonly beforeBootstrap?: () => Promise<void>;
   /** Called with the addresses of the peers at the start and after each change. */

@@ -61,7 +61,7 @@ export type MemberErrorCode =
    * because its key space is damaged. Other members can answer.
    */
   | 'MEMBER_DATA_UNAVAILABLE'
-  /** The key space is damaged. The member stops, and replaces it at its next start. */
+  /** The key space is damaged. The member stops, and replaces the key space at its next start. */
   | 'MEMBER_DATA_DAMAGED'
   /**
    * The disk is almost full, and the other members have a majority without this one. The member
@@ -77,7 +77,7 @@ export type MemberErrorCode =
    * start.
    */
   | 'MEMBER_OUTDATED'
-  /** The cluster uses commands of a version that this build no longer has. */
+  /** The cluster uses a command version that is too old for this build. */
   | 'MEMBER_CLUSTER_OUTDATED'
   /** The cluster to join has an unexpected id, or does not respond. */
   | 'MEMBER_CANNOT_JOIN'

@@ -41,7 +41,10 @@ export interface MemberDisk {
 export interface OpenOptions extends Pick<KvStateMachineOptions, 'requireMemory'> {
   readonly logger?: Logger;
   readonly tuning?: Tuning | undefined;
-  /** No leader will send a snapshot, although the log names other voters. */
+  /**
+   * Whether no leader will send a snapshot, even though the log names other voters. This is the
+   * case during a repair.
+   */
   readonly isAlone?: boolean;
 }
 
@@ -89,7 +92,8 @@ export async function openMemberDisk(
     await keySpace.open(log);
     if (keySpace.damage && isAlone) throw keySpace.damage.error;
     const { kv } = keySpace;
-    // A member without data gets the version with a snapshot. A removed one reports its removal.
+    // Skip the check for a member without data, which learns the command version from its first
+    // snapshot, and for a removed member, which must report its removal instead.
     if (kv.members().length > 0 && !kv.removedMembers.has(memberId)) {
       requireSupported(kv.commandVersion, options.tuning?.commandVersion);
     }
@@ -139,7 +143,10 @@ const NO_DATA: KvStore = {
   async *scan() {},
 };
 
-/** Called before the log switches to a snapshot, because the switch cannot be undone. */
+/**
+ * Checks that a received snapshot has the expected index and term. This must happen before the log
+ * switches to the snapshot, because the switch cannot be undone.
+ */
 async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): Promise<void> {
   const { appliedIndex, appliedTerm } = await loadState(store);
   if (appliedIndex === index && appliedTerm === term) return;
@@ -171,8 +178,8 @@ export class KeySpace {
   readonly views = new OpenViews();
   /**
    * Resolves when the damage that a read found has been recorded on disk, or is null if no damage
-   * was found. The process must not exit earlier, because the next start may miss the damage, for
-   * example if it is in a LevelDB filter.
+   * was found. The process must not exit earlier, because the next start may not find the damage by
+   * itself, for example if it is in one of LevelDB's Bloom filters.
    */
   damageRecorded: Promise<void> | null = null;
   #store: KvStoreOnDisk | null = null;
@@ -186,10 +193,10 @@ export class KeySpace {
   ) {}
 
   /**
-   * If damage was recorded, takes a snapshot of the member's own database. That verifies every
-   * record, and builds the filters and indexes of LevelDB again. This is tried before requesting a
-   * snapshot from the leader, because one read error on a shared disk could leave all members
-   * waiting for such a snapshot.
+   * If damage was recorded, copies the member's own database into a new one, as a snapshot. Copying
+   * verifies every record, and builds the filters and indexes of LevelDB again. This is tried
+   * before requesting a snapshot from the leader, because one read error on a shared disk could
+   * leave all members waiting for such a snapshot.
    *
    * @param isAlone no other member can send a snapshot. If false, a failure is not fatal and the
    *   damage stays recorded
@@ -239,7 +246,7 @@ export class KeySpace {
 
   /**
    * Loads the state machine, or sets `damage`. Rejects if the log has lost entries, because a
-   * snapshot does not bring them back.
+   * snapshot from the leader would not repair that loss.
    */
   async open({ marker, lastIndex }: RaftLog): Promise<void> {
     const { path } = this.disk;
@@ -333,7 +340,8 @@ export class KeySpace {
   }
 
   /**
-   * Runs a task on the database of `kv`. Resolves to null if the database is closed before its end.
+   * Runs a task on the database of `kv`. Resolves to null if the database is closed before the task
+   * ends.
    */
   async withStore<T>(task: (store: KvStoreOnDisk) => Promise<T>): Promise<T | null> {
     const store = this.#store;
@@ -355,7 +363,10 @@ export class KeySpace {
     return kvDatabase(this.generation);
   }
 
-  /** The database name that the previous generation and the next generation share. */
+  /**
+   * The name of the database that is not in use. Generations alternate between two names, so it
+   * belongs to both the previous and the next generation.
+   */
   get #otherDatabase(): string {
     return kvDatabase(this.generation + 1);
   }

@@ -123,8 +123,8 @@ export class Member implements MemberApi {
   }
 
   /**
-   * Opens the data directory, creates the member's data if it is empty, and starts. Rejects if the
-   * data are damaged beyond repair.
+   * Opens the data directory, creates the member's data if the directory is empty, and starts the
+   * member. Rejects if the data are damaged beyond repair.
    */
   static async start(options: MemberOptions, ports: MemberPorts): Promise<Member> {
     const disk = await openMemberDisk(options, ports.disk, { ...ports, tuning: options.tuning });
@@ -179,7 +179,10 @@ export class Member implements MemberApi {
     return this.selfManagement.isAwaitingVote;
   }
 
-  /** Differs between clusters bootstrapped or restored with the same flags. 0: none yet. */
+  /**
+   * The ID of the current timeline, or 0 if it is not set yet. Unlike the cluster ID, it differs
+   * between clusters that were bootstrapped or restored with the same flags.
+   */
   get timelineId(): bigint {
     return this.kv().timeline.restores[0] ?? this.identity.timeline.id;
   }

@@ -34,8 +34,8 @@ export interface Tuning {
 /** Options of a member of a self-managed cluster. */
 export interface SelfManagementOptions {
   /**
-   * The number of voters of a new cluster. Later it takes effect only if all members have the same
-   * value.
+   * The number of voters of a new cluster. In an existing cluster, a new value takes effect only
+   * once all members have it.
    */
   readonly voters: number;
   /** The data directory does not outlast the process, so the member leaves when it stops. */
@@ -71,7 +71,10 @@ export interface MemberOptions {
   readonly maxRequestBytes: number;
   /** Lifetime of an unused simple token. Default: DEFAULT_TOKEN_TTL_MS. */
   readonly tokenTtlMs?: number;
-  /** Maximum number of leases of a user without the role root. Default, or 0: no limit. */
+  /**
+   * Maximum number of leases of a user without the role root. There is no limit if it is 0 or
+   * absent.
+   */
   readonly maxLeasesPerUser?: number;
   /**
    * Maximum size of the key space on disk. If it is exceeded, the cluster rejects puts. Default: no
@@ -98,7 +101,10 @@ export interface MemberOptions {
   readonly slowApplyMs?: number;
   /** Automatic compaction. Default: none. */
   readonly autoCompaction?: AutoCompaction;
-  /** How often the leader compares the key spaces of all members, in ms. Null or absent: never. */
+  /**
+   * How often the leader compares the key spaces of all members, in ms. A comparison is disabled if
+   * its interval is null or absent.
+   */
   readonly comparison?: {
     /** Compares the current key spaces. */
     readonly intervalMs: number | null;

@@ -7,7 +7,10 @@ import type { MemberContext } from './context.js';
 import { MemberError, stoppedError } from './errors.js';
 import type { StatusReporter } from './status/cluster-status.js';
 
-/** Election timeouts for which a member may be silent after it has announced a repair. */
+/**
+ * A peer that has announced a repair goes silent while it restarts. For this many election
+ * timeouts, it is assumed to be still repairing.
+ */
 const REPAIR_TIMEOUTS = 60;
 
 /** A member stops with this reason to be started again, as the only member of a new cluster. */
@@ -91,7 +94,8 @@ export class Repair {
     this.isAccepted = true;
     const { clock, heartbeatIntervalMs } = this.context;
     this.node.halt();
-    // `leave` disconnects the clients. The caller must first get its response.
+    // Wait a moment, because `leave` disconnects all clients, and the client that requested the
+    // repair must get its response first.
     void clock.sleep(heartbeatIntervalMs).then(() => this.leave(new RestartForRepair()));
   }
 
@@ -120,7 +124,8 @@ export class Repair {
     if (isLed || consensus.hasActiveLeader()) {
       return { refusal: 'the cluster has a leader; see `raftkv status`' };
     }
-    // That peer refuses the connections of this member, so it is not among the survivors.
+    // The peer that knows of the removal refuses this member's connections, so it is not in
+    // `survivors` and needs a separate check.
     if (this.removalKnownBy !== undefined) {
       const peer = this.#formatName(this.removalKnownBy);
       return { refusal: `${peer} knows that ${name} was removed; repair there, or stop ${peer}` };

@@ -46,8 +46,8 @@ import { WatchHub } from './watches/hub.js';
  * Creates the parts of a member, and gives each what it uses. This is the only place that knows all
  * of them, so it is written as one list to be read from top to bottom.
  *
- * A part receives the parts above it directly, and those below it as functions. None of those
- * functions is called before this function has returned.
+ * A part that uses an earlier part receives it directly. A part that uses a later part receives a
+ * callback instead. None of those callbacks is called before `wire` has returned.
  *
  * @param onFailure called when consensus has stopped because of an error
  * @param leave stops the member permanently
@@ -150,7 +150,8 @@ export function wire(
 
   /** @param command the applied change of members; null after a snapshot was installed */
   function onMembers(command: Command | null): void {
-    // The watches are closed while the key space is damaged.
+    // The watches are closed while the key space is damaged. A snapshot replaces the damaged data,
+    // so reopen them.
     if (command === null && !node.status.isStopped) watches.reopen();
     if (command === null) lessor.onReplaced();
     identity.saveTimeline();
@@ -203,8 +204,8 @@ export function wire(
 
   /** Starts consensus and the long-running tasks. They end when consensus has stopped. */
   function start(): Promise<unknown> {
-    // Deferred, because it is called during a read, and the callbacks of released clients run
-    // synchronously.
+    // Defer the failure, because `onDamage` is called in the middle of a read, and `fail` would
+    // synchronously run the callbacks of all waiting clients.
     keySpace.onDamage = (error) => clock.defer(() => fail(error));
     if (keySpace.damage) {
       logger.error(
@@ -240,7 +241,7 @@ export function wire(
         noSpaceAlarm.step();
         await keySpace.views.limit(clock.now(), diskSpace.isLow);
       }),
-      // This is a separate task, because the steps above must not wait for it.
+      // Reclaiming space is a separate task, because the steps above must not wait for it.
       runMaintenance(context, applier, async () => {
         if (await reclaimer.reclaim()) await diskSpace.measure();
       }),

@@ -70,7 +70,8 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   return {
     contentType: 'text/plain; version=0.0.4; charset=utf-8',
     async text() {
-      // This comes before any wait, so that the memory of clients does not include this request.
+      // Read the member's metrics before any other `await`. Otherwise the metric for the memory
+      // that clients hold would include this request.
       const ofMember = await memberMetrics(sources);
       const ofProcess = await (registry ??= collectProcessMetrics());
       const text = withoutLagTimer(await ofProcess.metrics());
@@ -79,7 +80,7 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   };
 }
 
-/** Called at the first scrape, because prom-client takes several megabytes of memory. */
+/** Not called until the first scrape, because prom-client takes several megabytes of memory. */
 async function collectProcessMetrics(): Promise<Registry> {
   const { collectDefaultMetrics, Registry } = await import('prom-client');
   const register = new Registry();
@@ -87,7 +88,7 @@ async function collectProcessMetrics(): Promise<Registry> {
   return register;
 }
 
-/** etcd reports its file descriptors under a second pair of names. */
+/** Repeats the two metrics for file descriptors under the additional names that etcd uses. */
 function descriptorMetrics(ofProcess: string): string {
   return (ofProcess.match(/^(# \w+ )?process_(open|max)_fds .*\n/gm) ?? [])
     .join('')
@@ -95,7 +96,10 @@ function descriptorMetrics(ofProcess: string): string {
     .replaceAll('process_max_fds', 'os_fd_limit');
 }
 
-/** Node.js records the time between two runs of the timer, which includes its interval. */
+/**
+ * Subtracts the timer's interval from the metrics for the event loop lag. Node.js records the whole
+ * time between two runs of the timer, which includes that interval.
+ */
 function withoutLagTimer(text: string): string {
   return text.replace(/(?<=^nodejs_eventloop_lag_(?:min|max|mean|p\d+)_seconds )\S+/gm, (seconds) =>
     String(Math.max(0, Number(seconds) - LAG_TIMER_MS / 1000)),
@@ -105,8 +109,8 @@ function withoutLagTimer(text: string): string {
 /** The member's metrics, without the process metrics. */
 export async function memberMetrics(sources: MetricsSources): Promise<string> {
   const { member, disk, peers, calls, backups } = sources;
-  // Do not wait for the health check, because all waiting requests would resume in one turn. The
-  // next request shows its result.
+  // Start a health check, but do not wait for it, because all scrapes that waited would resume in
+  // the same turn of the event loop. The next scrape shows the result.
   if (member.isLeader) void member.reporter.recentHealth();
   return formatMetrics({
     ...versionMetrics(member),
@@ -119,7 +123,8 @@ export async function memberMetrics(sources: MetricsSources): Promise<string> {
     ...callMetrics(calls),
     ...clientMetrics(sources),
     ...(backups && backupMetrics(member, backups)),
-    // Last, because after an `await` the memory for clients would include this request.
+    // This must come last. After an `await`, the metric for the memory that clients hold would
+    // include this request.
     ...certificateMetrics(await sources.certificates()),
   });
 }
@@ -129,7 +134,7 @@ function info(help: string, labels: Labels) {
   return gauge(help, [[labels, 1]]);
 }
 
-/** Leaves out a metric that has no limit, or that was not measured yet. */
+/** Returns null, which omits the metric, for an infinite limit or a value not measured yet. */
 function ifFinite(value: number): number | null {
   return Number.isFinite(value) ? value : null;
 }
@@ -290,7 +295,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
       'Duration of each step of a compaction, during which requests wait.',
       compactions.steps,
     ),
-    // Zabbix reports an error for each of these two series that is missing.
+    // These two series exist only because Zabbix reports an error if they are missing.
     etcd_debugging_mvcc_pending_events_total: gauge('Always 0, because events are not queued.', 0),
     etcd_debugging_store_expires_total: counter('Always 0, because there is no v2 store.', 0),
     etcd_debugging_mvcc_watcher_total: gauge('Open watches.', watches.size),
@@ -423,7 +428,7 @@ function peerMetrics({ memberId, members }: Member, peers: PeerMeters): Metrics 
   };
 }
 
-/** The metrics of Go's gRPC servers. */
+/** The metrics of gRPC calls, with the same names as in Go's gRPC servers. */
 function callMetrics(calls: CallMeters): Metrics {
   const all = [...calls.all()];
   const label = ({ kind, service, method }: CallMeter) => ({

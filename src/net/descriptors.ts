@@ -3,13 +3,13 @@ import { readFileSync } from 'node:fs';
 import { IS_WINDOWS } from '../lib/files.js';
 
 /**
- * The minimum number of file descriptors. With fewer, the reserve would be too small for the
- * databases.
+ * The minimum number of file descriptors that a member needs. With fewer, too few would be reserved
+ * for the databases.
  */
 export const MIN_DESCRIPTORS = 256;
 /**
- * The number of file descriptors that clients cannot use. If the process has few, half of them are
- * reserved instead.
+ * The number of file descriptors that are reserved, which means that clients cannot use them. If
+ * the process has fewer than twice this number, half of its descriptors are reserved instead.
  */
 const MAX_RESERVED = 512;
 /** Connections to the peer port and to the metrics port, which are part of the reserve. */
@@ -19,9 +19,9 @@ const MAX_METRICS_CONNECTIONS = 100;
 const SMALL_PART = 1 / 16;
 
 /**
- * How many connections each kind of port may have. At least a quarter of the file descriptors
- * remains for databases, logs and outgoing connections, up to 312. A database that cannot open a
- * file stops the member, so a client that can connect to a port must not be able to cause that.
+ * How many connections each kind of port may have. The limits leave at least a quarter of the file
+ * descriptors, or 312 if that is less, for databases, logs and outgoing connections. A database
+ * that cannot open a file stops the member, so clients must not be able to use up all descriptors.
  */
 export function connectionLimitsOfProcess() {
   const descriptors = descriptorLimit();
@@ -33,7 +33,10 @@ export function connectionLimitsOfProcess() {
   };
 }
 
-/** A child process inherits its parent's limit. On macOS, the kernel's limit may be lower. */
+/**
+ * A shell command that prints the limits. The shell inherits the limit of this process. On macOS,
+ * the kernel has its own limit, which may be lower.
+ */
 const PRINT_LIMITS = 'ulimit -n; /usr/sbin/sysctl -n kern.maxfilesperproc';
 let limit: number | undefined;
 

@@ -11,8 +11,8 @@ export class DisconnectedError extends Error {}
 /** Closes the connection when the handshake fails or takes too long. */
 export async function withinTime<T>(socket: Socket, handshake: () => Promise<T>): Promise<T> {
   const timer = setTimeout(() => socket.destroy(), HANDSHAKE_MS).unref();
-  // `read` reports the error. This listener is never removed, so that an error always has a
-  // listener.
+  // Ignore errors here, because `read` reports them. This listener is never removed, so that later
+  // errors are not unhandled.
   socket.on('error', () => undefined);
   try {
     return await handshake();

@@ -35,7 +35,7 @@ const REASONS: Readonly<Record<string, string>> = {
  * Listens on `http://host:port`; `https` makes no difference here. The host may be an IP address, a
  * name, or `[::1]`. `unix://path` and `unixs://path` create a Unix socket, and replace one that no
  * process uses.
- * @param signal ends the wait for DNS, with its reason
+ * @param signal cancels the wait for DNS. The promise then rejects with the signal's reason
  * @throws ListenError if the URL is invalid, or the address is in use or does not belong to this
  *   machine.
  */
@@ -70,7 +70,8 @@ export async function listen(
   }
   try {
     const at = path ? { path } : { host: await addressToBind(host, signal), port };
-    // Otherwise the workers of node:cluster would share the port, each with a member of its own.
+    // Without `exclusive`, the workers of node:cluster would share the port, although each runs its
+    // own member.
     await once(server.listen({ ...at, exclusive: true }), 'listening');
   } catch (cause) {
     signal?.throwIfAborted();
@@ -92,16 +93,20 @@ export async function listen(
 }
 
 /**
- * Whether the client has disconnected before its address was known. Its requests must not be
- * executed, because they could not be attributed to it. Call this before reading: the socket then
- * remembers the address.
+ * Whether the client disconnected before its address could be read. Its requests must not be
+ * executed, because their origin would be unknown. Call this before reading from the socket,
+ * because the call also makes the socket cache the address.
  */
 export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean {
   // Unix sockets have neither address.
   return remoteAddress === undefined && localAddress !== undefined;
 }
 
-/** Listens for a moment. Resolves to the bound port. @throws ListenError */
+/**
+ * Checks that `url` can be listened on, by opening a listener and closing it again. Resolves to the
+ * bound port.
+ * @throws ListenError
+ */
 export async function assertCanListen(url: string, signal?: AbortSignal): Promise<number> {
   const listener = await listen(url, (socket) => socket.destroy(), undefined, signal);
   listener.stop();

@@ -3,7 +3,7 @@ import { stat, unlink } from 'node:fs/promises';
 import { connect } from 'node:net';
 import { ListenError } from './urls.js';
 
-/** Removes the Unix socket of a killed process. Keeps any other file. */
+/** Removes a Unix socket that a killed process has left behind. Never removes any other file. */
 export async function removeLeftOver(path: string, url: string): Promise<void> {
   const found = await stat(path).catch(() => null);
   if (found === null) return;

@@ -54,8 +54,8 @@ function isDueInMemory(raft: Raft): boolean {
 async function compact(raft: Raft): Promise<void> {
   const persisted = await raft.ports.stateMachine.persist();
   if (raft.stopped) return;
-  // Installing a snapshot resets the log, and the state machine may already be at the snapshot's
-  // position.
+  // Do not cut the log while a snapshot is being installed. The installation resets the log, and
+  // the state machine may already be at the snapshot's position.
   if (!raft.pendingInstall) await cutLog(raft, persisted.index);
   raft.isCompacting = false;
 }
@@ -94,7 +94,8 @@ const MAX_ENTRIES_FOR_PEERS = 50;
 /** The last entry that may be deleted from memory. It is never below the marker's index. */
 function compactionTarget(raft: Raft, persistedIndex: LogIndex): LogIndex {
   const { log, options } = raft;
-  // While the state machine writes a membership change it is ahead of lastApplied.
+  // Limit the index to lastApplied, because the state machine is ahead of lastApplied while it
+  // writes a membership change.
   const known = Math.min(persistedIndex, raft.lastApplied);
   // Keep some entries for peers that are briefly down, and in case this member becomes the leader.
   let target = Math.max(

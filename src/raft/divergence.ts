@@ -25,7 +25,8 @@ const DIVERGED_TIMEOUTS = 5;
 
 /**
  * Compares the log of a leader or candidate with the log of this member, including their compacted
- * parts. Entries that are not committed may differ, unless they have the same term.
+ * parts. Uncommitted entries at the same index may differ without a divergence, but only if their
+ * terms differ too.
  *
  * @returns the first index at which the logs are known to have diverged, or null
  */
@@ -78,8 +79,8 @@ function conflictsWithLog({ log, commitIndex }: Raft, theirs: EntryId): boolean 
 }
 
 /**
- * On a leader: whether a follower has committed an entry that this leader lacks, or an entry of
- * this term that the leader has not allowed it to commit. Either means that the leader has lost
+ * On a leader: whether a follower has committed an entry that this leader lacks, or has committed
+ * an entry of this term without the leader's permission. Either means that the leader has lost
  * state since it sent those entries.
  */
 export function hasForgottenCommit(leader: Raft, followerCommit: LogIndex): boolean {

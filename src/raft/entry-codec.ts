@@ -29,8 +29,9 @@ const CHANGE = 1;
 const JOINT_CHANGE = 2;
 
 /**
- * Does not cache Buffer views, because each takes 100 bytes and the garbage collector would have to
- * move thousands of them.
+ * An entry that is backed by its encoded record. It creates Buffer views on demand instead of
+ * caching them, because each takes 100 bytes and the garbage collector would have to move thousands
+ * of them.
  */
 class EncodedEntry implements LogEntry {
   readonly checksum: number;
@@ -220,7 +221,9 @@ function writeUInt53BE(target: Buffer, value: number, offset: number): void {
   target.writeUInt32BE(value % TWO_TO_32, offset + 4);
 }
 
-/** @param mark the kind's contribution to the upper 32 bits, which is subtracted */
+/**
+ * @param mark the value that the kind byte adds to the upper 32 bits. It is subtracted from them
+ */
 function readUInt53BE(source: Buffer, offset: number, mark = 0): number {
   const value = (source.readUInt32BE(offset) - mark) * TWO_TO_32 + source.readUInt32BE(offset + 4);
   if (!Number.isSafeInteger(value)) {

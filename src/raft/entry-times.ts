@@ -17,8 +17,8 @@ class IndexHistory {
   }
 
   /**
-   * Returns when `index` was reached, or the oldest recorded time if that was earlier. Returns
-   * Infinity if `index` has not been reached yet.
+   * Returns when `index` was reached. If that was before the oldest recorded time, returns the
+   * oldest recorded time. Returns Infinity if `index` has not been reached yet.
    */
   timeOf(index: LogIndex): number {
     let time = Infinity;

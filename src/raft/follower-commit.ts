@@ -32,8 +32,8 @@ export function isMajorityWith({ id, log }: State, peer: MemberId): boolean {
 export function announceableIndex(leader: State, peer: MemberId, progress: Progress): LogIndex {
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
-  // Reads must wait for the announced index, so the leader announces it only to a peer that
-  // benefits from it.
+  // Announcing an index has a cost, because linearizable reads must then wait for that index. So
+  // the leader announces it only to a peer that benefits from it.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
   // Announce only entries that were sent to the peer, to avoid flooding a peer that does not reply.

@@ -4,17 +4,20 @@ import type { Raft } from './raft.js';
 
 /** A member that stores nothing for this many election timeouts is not healthy. */
 export const STALLED_AFTER = 1;
-/** A member that lacks entries committed this many election timeouts ago is not healthy. */
+/**
+ * A member is not healthy if it lacks an entry that was committed at least this many election
+ * timeouts ago.
+ */
 const BEHIND_AFTER = 2;
 /**
- * A member is considered unreachable for entries if they are still being lost after it has been
- * stalled for this many election timeouts.
+ * Entries are considered not to reach a member if messages with entries are still being lost after
+ * the member has been stalled for this many election timeouts.
  */
 const UNREACHED_AFTER = 5;
 
 /** What a leader knows about a member of its cluster. */
 export interface FollowerHealth {
-  /** Whether the member stores the entries that it is sent in time. */
+  /** Whether the member keeps up with storing the entries that the leader sends it. */
   readonly isHealthy: boolean;
   /**
    * How long (ms) the member has made no progress: it has not replied, or it lacks entries and has
@@ -79,9 +82,9 @@ export function judgeHealth(raft: Raft, id: MemberId): FollowerHealth {
 
 /**
  * Returns false if this leader's entries keep getting lost on the way to a majority, for example
- * because of a wrong MTU. Its heartbeats would then prevent the other members from electing a
- * leader that can commit. Entries that are merely delayed by a slow link or disk do not count as
- * lost.
+ * because of a wrong MTU. The leader must then step down, because its heartbeats would prevent the
+ * other members from electing a leader that can commit. Entries that are merely delayed by a slow
+ * link or disk do not count as lost.
  */
 export function reachesQuorum({ configuration, progress, options }: Raft): boolean {
   return hasQuorum(configuration, (voter) => {

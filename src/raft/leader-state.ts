@@ -56,8 +56,8 @@ export class Progress {
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
-   * lastAckAt, this time does not look recent when the leader reads an old reply late.
+   * When (clock, ms) the leader sent the latest message that the peer has accepted. If the leader
+   * reads an old reply late, lastAckAt looks recent, but this time does not.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
@@ -185,8 +185,8 @@ export function trackMembers(
 }
 
 /**
- * Whether a removed peer has replied with a higher term, because it starts elections. Such a term
- * does not depose the leader (thesis 4.2.3).
+ * Whether a removed peer has replied with a higher term. That happens when the peer has started
+ * elections. Such a term does not depose the leader (thesis 4.2.3).
  */
 export function isHigherTermOfRemovedPeer(
   {

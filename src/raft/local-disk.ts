@@ -105,12 +105,12 @@ export class LocalDisk {
     );
   }
 
-  /** Writes complete in order, so all earlier ones are complete too. */
+  /** Called when a write completes. Writes complete in order, so all earlier ones are done too. */
   #onSaved(epoch: number, lastIndex: LogIndex, hardStates: number): void {
     this.#savesSince.shift();
     this.#savedHardStates = Math.max(this.#savedHardStates, hardStates);
-    // If entries were deleted after this write began, it says nothing about the current log. The
-    // next write will advance savedIndex.
+    // If entries were deleted after this write began, the write says nothing about the current log.
+    // The next write will advance savedIndex.
     if (epoch !== this.owner.log.epoch || lastIndex <= this.savedIndex) return;
     this.savedIndex = lastIndex;
     this.owner.entryTimes.saved.add(lastIndex, this.owner.ports.clock.now());

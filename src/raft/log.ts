@@ -186,7 +186,7 @@ export class RaftLog {
     this.onConfiguration();
   }
 
-  /** Entries from `from` on: the first one, and as many more as fit into `maxBytes`. */
+  /** Returns the entry at `from`, and as many of the following entries as fit into `maxBytes`. */
   slice(from: LogIndex, maxBytes: number): LogEntry[] {
     const start = from - this.firstIndex;
     let end = start;

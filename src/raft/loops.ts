@@ -23,9 +23,9 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  */
 
 /**
- * Most of the time in which the event loop is busy does not count as waiting for the disk, because
- * a write needs turns of the event loop too. A throttled CPU is therefore not taken for a hung
- * disk.
+ * This fraction of the time in which the event loop is busy does not count as waiting for the disk,
+ * because a write also needs the event loop in order to complete. This keeps a throttled CPU from
+ * being mistaken for a hung disk.
  */
 const BUSY_DISCOUNT = 0.8;
 
@@ -75,7 +75,8 @@ function checkElectionTimeout(raft: Raft): void {
 
 /**
  * Learners and members that await their first snapshot never start an election. They must still
- * forget a silent leader, so that their clients and other replicas learn that they have none.
+ * forget a silent leader, so that their clients and other replicas learn that the member has no
+ * leader.
  */
 function forgetSilentLeader(raft: Raft): void {
   if (raft.leaderId === null) return;
@@ -104,8 +105,8 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
  */
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
-  // How long the local disk has stored nothing while the others have committed without it. If all
-  // disks are slow, another leader would be no better.
+  // How long the local disk has stored nothing while the other members have committed without it.
+  // Other waits do not count, because if all disks are slow, another leader would be no better.
   let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();
@@ -151,7 +152,8 @@ function checkHeartbeats(raft: Raft, wasSuspended: boolean, diskWaitMs: number):
   const { heartbeatIntervalMs, pollIntervalMs } = raft.options;
   for (const [peer, progress] of raft.progress) {
     const silentMs = now - progress.heartbeatAt;
-    // The sleeps of this loop end up to a few milliseconds early or late.
+    // Allow half a poll interval of tolerance, because the sleeps of this loop can end a few
+    // milliseconds early or late.
     const isDue = silentMs >= heartbeatIntervalMs - pollIntervalMs / 2;
     if (silentMs > 2 * heartbeatIntervalMs) raft.counts.lateHeartbeats++;
     if (isDue) replicateTo(raft, peer); // resends entries whose message was lost

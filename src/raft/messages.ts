@@ -3,7 +3,8 @@ import type { EntryId } from '../rpc/generated/raftkv.store.js';
 import { MalformedMessageError } from '../rpc/wire.js';
 
 /**
- * A period with at most one leader (§5.1). Whole numbers, from 1; 0 is before the first election.
+ * A period with at most one leader (§5.1). Terms are numbered from 1. The term is 0 before the
+ * first election.
  */
 export type Term = number;
 /** A position in the log. The first entry has index 1; 0 is the empty log. Below 2^53. */
@@ -24,8 +25,8 @@ export interface LogEntry {
    */
   readonly payload: Buffer;
   /**
-   * The members from this entry on, committed or not (thesis 4.1). Null unless it is a membership
-   * change.
+   * The membership that takes effect with this entry, whether or not the entry is committed (thesis
+   * 4.1). Null unless the entry is a membership change.
    */
   readonly configuration: Configuration | null;
   readonly record: Buffer;

@@ -96,7 +96,10 @@ export class RaftNode {
     this.#raft.spawn(task);
   }
 
-  /** Until `task` has succeeded, the member starts no election, and the requests of peers wait. */
+  /**
+   * Runs `task`. Until it has succeeded, the member starts no election and makes the requests of
+   * its peers wait.
+   */
   async abstainDuring(task: () => Promise<unknown>): Promise<void> {
     this.#raft.isParticipating = false;
     await task();
@@ -185,7 +188,7 @@ export class RaftNode {
   }
 }
 
-/** Passes each RPC to its file in rpc/. */
+/** Passes each RPC to its handler in the folder rpc/. */
 export class PeerReceiver implements PeerHandler {
   constructor(private readonly raft: Raft) {}
 

@@ -67,7 +67,7 @@ export interface RaftStore {
 /** A consistent copy of the state machine that is sent to a follower. */
 export interface OutgoingSnapshot {
   readonly marker: SnapshotMarker;
-  /** The next chunk of about 1 MiB at most, or null after the last one. */
+  /** Resolves to the next chunk, which is at most about 1 MiB, or to null after the last one. */
   nextChunk(): Promise<Buffer | null>;
   close(): Promise<void>;
 }

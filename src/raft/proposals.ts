@@ -3,7 +3,8 @@ import type { Raft } from './raft.js';
 
 /** Why this member cannot append proposals now, or null. */
 export function proposalRefusal(raft: Raft): Error | null {
-  // A leader without a vote is about to step down, and its successor might lack further entries.
+  // A leader that has lost its vote is about to step down. It accepts no proposals, because its
+  // successor might not receive their entries.
   if (raft.role !== 'leader' || raft.transfer.active || !raft.isVoter) {
     return new NotLeaderError('this member does not accept proposals now');
   }

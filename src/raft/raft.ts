@@ -35,8 +35,8 @@ import { WaitingRequests } from './waiting-requests.js';
  * for Servers.
  *
  * Every method is synchronous, so one turn of the event loop acts as the lock. An `await` releases
- * the lock: the code after it calls a method here, or a function of rpc/, that checks term and role
- * again.
+ * the lock. Code that resumes after an `await` must therefore check term and role again, which it
+ * does by calling a method of this class or a function in rpc/.
  */
 export class Raft {
   // Persistent state. It is on disk before the member sends anything that depends on it (§5.1).
@@ -201,9 +201,9 @@ export class Raft {
   }
 
   /**
-   * Whether this member may start an election. Voters may. So may a member that loses its vote
-   * through an entry that is not known to be committed, because it may have the only complete log.
-   * In that case its own vote does not count (thesis 4.2.2).
+   * Whether this member may start an election. Every voter may. A member may also do so if the
+   * entry that takes away its vote is not known to be committed yet, because that member may have
+   * the only complete log. In that case its own vote does not count (thesis 4.2.2).
    */
   get mayCampaign(): boolean {
     if (this.isVoter) return true;
@@ -339,7 +339,10 @@ export class Raft {
     return this.#hasRecentQuorum('acceptedAt');
   }
 
-  /** Whether this time is within the last election timeout for a majority. */
+  /**
+   * Whether, for a majority of the voters, the field `time` of their Progress is within the last
+   * election timeout.
+   */
   #hasRecentQuorum(time: 'lastAckAt' | 'acceptedAt'): boolean {
     const oldest = this.ports.clock.now() - this.options.electionTimeoutMs;
     return hasQuorum(
@@ -486,14 +489,16 @@ export class Raft {
     this.advanceCommitIndex();
     this.raiseCommitIndex(committedWithLeader(this));
     this.commitAdvanced.notifyAll();
-    // The follower commit also waits for the leader's disk, so announce the new savedIndex.
+    // A follower that commits by itself (follower-commit.ts) waits for the leader's disk too, so
+    // announce the new savedIndex.
     for (const progress of this.progress.values()) {
       if (progress.isAwaitingCommit) this.scheduleTurn();
     }
   }
 
   /**
-   * Schedules `endTurn` after everything that arrives in this turn of the event loop: group commit.
+   * Schedules `endTurn` to run after all requests that arrive in this turn of the event loop, so
+   * that they are committed as a group.
    */
   scheduleTurn(): void {
     if (this.#turnIsDue) return;

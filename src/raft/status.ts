@@ -93,7 +93,10 @@ export class RaftStatus {
     return this.#raft.configuration;
   }
 
-  /** Like `otherVoters`, it covers both sets of voters during a joint change. */
+  /**
+   * Whether this member is a voter. During a joint change, both the old and the new voters count,
+   * as they do for `otherVoters`.
+   */
   get isVoter(): boolean {
     return this.#raft.isVoter;
   }
@@ -108,8 +111,8 @@ export class RaftStatus {
   }
 
   /**
-   * Whether a member stores entries in time. Unless this member is the leader, it reports every
-   * member as unhealthy.
+   * Reports whether a member stores entries in time. Only the leader can tell, so on any other
+   * member this method reports every member as unhealthy.
    */
   memberHealth(id: MemberId): FollowerHealth {
     return judgeHealth(this.#raft, id);

@@ -15,7 +15,7 @@ export type ProposalOutcome =
 
 export interface WaitingProposal {
   readonly payload: Buffer;
-  /** When (clock, ms) it expires if it was not sent. */
+  /** When (clock, ms) the proposal expires if it has not been sent to a leader by then. */
   readonly deadline: number;
   readonly done: (outcome: ProposalOutcome) => void;
 }

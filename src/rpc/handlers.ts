@@ -43,8 +43,8 @@ export interface Credentials {
 /** A call's share of the member's memory and time. */
 export interface CallBudget {
   /**
-   * The owner that the call is charged to. Owners take turns, and the owner that holds the most
-   * memory is refused first.
+   * The client connection (owner) that the call is charged to. Owners are served in turn. When
+   * memory is short, the calls of the owner that holds the most are refused first.
    */
   readonly owner: Owner;
   /**
@@ -61,8 +61,8 @@ export interface CallBudget {
    */
   onAuthenticated(user: string): void;
   /**
-   * Charges memory that the handler keeps for the call, or releases it if `bytes` is negative. The
-   * end of the call releases the rest.
+   * Charges memory that the handler keeps for the call, or releases it if `bytes` is negative.
+   * Whatever is still charged is released when the call ends.
    */
   charge(bytes: number): void;
   /** Whether a response of this size may be returned now. */
@@ -89,7 +89,7 @@ export const MEMBER_BUDGET: CallBudget = {
   untilCancelled: (callback) => callback,
 };
 
-/** The progress that the member records on a call, to explain it if it turns out to be slow. */
+/** The progress of a call. The member records it so that it can explain why a call was slow. */
 export interface RequestProgress {
   /** The log index of the call's write, or Infinity if the write has no index yet. */
   logIndex?: number | undefined;
@@ -126,8 +126,8 @@ export interface CallContext extends RequestProgress {
   readonly unreadMs?: number;
   /**
    * The authenticated user, or null if the caller is not authenticated. While authentication is
-   * enabled, the authorize interceptor sets it, and does so again for each message of a stream.
-   * In-process calls have it from the start.
+   * enabled, the authorize interceptor sets this field, and does so again for each message of a
+   * stream. For in-process calls it is set from the start.
    */
   caller?: Credentials | null;
   readonly budget: CallBudget;
@@ -170,7 +170,10 @@ export interface ServerStream {
    * caller should wait for `onDrain` if it can.
    */
   send(message: Uint8Array): boolean;
-  /** Whether a message of this size may be built now. If not, `onDrain` follows. */
+  /**
+   * Whether there is room for a message of this size now. If not, the `onDrain` listener is called
+   * when there is room again.
+   */
   hasRoom(bytes: number): boolean;
   /**
    * Sets the listener that is called when there is room again after `send` or `hasRoom` returned

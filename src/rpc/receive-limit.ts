@@ -2,8 +2,8 @@ import type { CallStatus } from './handlers.js';
 import { Status } from './status.js';
 
 /**
- * How far a message may exceed `--max-request-bytes`. That limit is applied later, to what enters
- * the log, and has a clearer error.
+ * By how many bytes a message may exceed `--max-request-bytes`. That option is enforced later, on
+ * the request that enters the log, and that later check gives a clearer error.
  */
 const MESSAGE_OVERHEAD_BYTES = 512 * 1024;
 

@@ -19,7 +19,8 @@ const TWO_TO_32 = 2 ** 32;
  */
 const MAX_DEPTH = 512;
 /**
- * The default item limit. It is more items than fit into memory, but still a small integer for V8.
+ * The default limit for the items in a message. It exceeds the number of items that fit into
+ * memory, but V8 still stores it as a small integer.
  */
 const ANY_ITEMS = 2 ** 30 - 1;
 
@@ -205,7 +206,8 @@ export class WireReader {
       this.#skipValue(tag % 8);
       return;
     }
-    // The fields of the open groups. Each group ends with a tag of the same field.
+    // The field numbers of the open groups, in tag form. Each group must end with a tag that has
+    // the same field number.
     const groups = [tag - START_GROUP];
     while (groups.length > 0) {
       const inner = this.#tag('group');

@@ -10,8 +10,8 @@ import { DISCOVERY_TIMEOUT_MS } from '../lib/limits.js';
 import { within } from '../net/within.js';
 
 /**
- * How long discovery waits for one name. A name that DNS does not answer for must not delay the
- * other names.
+ * How long discovery waits for DNS to resolve one name. A name that gets no answer must not delay
+ * the other names.
  */
 const NAME_WAIT_MS = 1_000;
 
@@ -68,7 +68,7 @@ export async function discoverAddresses(
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);
   if (routed) return routed;
-  // An address with a scope is valid only on its link.
+  // Skip IPv6 addresses with a scope id, because they are valid only on their own link.
   const all = Object.values(networkInterfaces())
     .flatMap((addresses) => addresses ?? [])
     .filter(({ internal, scopeid }) => !internal && !scopeid);
@@ -96,7 +96,10 @@ export async function routedAddress(replicas: readonly HostPort[]): Promise<stri
   }
 }
 
-/** False if that is unknown, for example because the process has no file descriptor left. */
+/**
+ * Whether `host` is no longer an address of this machine. Returns false if that cannot be
+ * determined, for example because the process has no file descriptor left.
+ */
 export function hasLostAddress(host: string): boolean {
   try {
     return !Object.values(networkInterfaces()).some((all) =>

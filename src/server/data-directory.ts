@@ -21,7 +21,8 @@ export async function identityAtStart(
 ): Promise<MemberMarker | Bootstrap | null> {
   const stored = await storedIdentity(config.dataDir);
   if (stored) return stored;
-  // A new cluster in this directory would look to clients as if all keys had been deleted.
+  // Refuse a directory with data of etcd. If a new cluster started in it, clients would think that
+  // all keys had been deleted.
   if (existsSync(join(config.dataDir, 'member', 'snap', 'db'))) {
     throw new ConfigError(
       `data directory ${config.dataDir} contains data of etcd; ` +
@@ -33,19 +34,20 @@ export async function identityAtStart(
 }
 
 /**
- * Reports errors before anything is created. A replica handles damage itself, when it starts.
+ * Reports problems with the data directory before anything is created. Damaged data are not
+ * reported for a replica, which handles the damage itself when it starts.
  * @throws the errors of identityAtStart
  */
 export async function checkBeforeStart(config: ServerConfig): Promise<void> {
   await identityAtStart(config).catch((thrown: unknown) => {
-    // For wrong permissions, the later check of the directory has a better message. Other storage
-    // errors make the start fail later.
+    // Ignore storage errors here. Wrong permissions are reported with a better message by a later
+    // check of the directory, and other storage errors make the start fail later anyway.
     if (thrown instanceof StorageError) return;
     if (config.selfManagement === null || !(thrown instanceof DamageError)) throw thrown;
   });
 }
 
-/** The prefix of folders that only an operator deletes. */
+/** The name prefix of archived data folders. Only an operator deletes such a folder. */
 export const OTHER_CLUSTER = `${SET_ASIDE}-`;
 
 export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
@@ -54,7 +56,8 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
   return {
     readMarker: (folder) =>
       storedIdentity(folder === 'current' ? dataDir : aside).catch((thrown: unknown) => {
-        // Data that merely cannot be read now must not be replaced.
+        // If the set-aside data are not damaged but only unreadable for now, fail. Reporting them
+        // as missing would allow them to be replaced.
         if (folder === 'setAside' && !(thrown instanceof DamageError)) throw thrown;
         return null;
       }),
@@ -66,7 +69,8 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
     },
     discard: () => setAside(config, false),
     async archive(suffix) {
-      // The data directory is renamed last, because its `set-aside` folder shows that work remains.
+      // Rename the `set-aside` folder of the data directory last. After a crash, its presence shows
+      // that the work is not finished.
       for (const directory of [walDir ?? dataDir, dataDir]) {
         if (!existsSync(join(directory, SET_ASIDE))) continue;
         await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));

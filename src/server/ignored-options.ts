@@ -10,7 +10,8 @@ import type { Logger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
 /**
- * Logs bootstrap options that differ from the stored data. They are ignored, except for the name.
+ * Logs bootstrap options that differ from the stored data. The member ignores such options, except
+ * for a new name, which it adopts.
  */
 export function logIgnoredOptions(config: ServerConfig, member: Member, logger: Logger): void {
   const { dataDir, name, initialCluster, initialClusterToken, discoverySrv } = config;

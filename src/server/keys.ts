@@ -39,8 +39,8 @@ export async function readKeys(config: ServerConfig, logger: Logger) {
 }
 
 /**
- * TLS for peer traffic. Null without TLS options when neither this member nor one of `peerUrls` has
- * a secure URL.
+ * Opens TLS for peer traffic. Resolves to null if no peer TLS options are given, and neither this
+ * member's peer URLs nor `peerUrls` include a secure URL.
  *
  * @throws TlsFileError
  */
@@ -50,7 +50,8 @@ export async function openPeerTls(
   logger: Logger,
 ): Promise<PortTls | null> {
   const hosts = secureHosts([...listenPeerUrls, ...initialAdvertisePeerUrls]);
-  // With these options, a peer may change to https later.
+  // If TLS options are given, open TLS even without a secure URL, because a peer may change to
+  // https later.
   const hasOptions = peerTls.isAuto || peerTls.ca !== null || peerTls.clientCert !== null;
   if (hosts.length === 0 && !hasOptions && !peerUrls.some(isSecureUrl)) return null;
   return openTls(peerTls, { dataDir, port: 'peer', hosts }, logger.child(TRANSPORT));

@@ -22,7 +22,7 @@ export interface ListenerParts extends Omit<MetricsSources, 'calls' | 'connectio
   readonly member: Member;
   readonly tables: readonly ServiceTable[];
   readonly budget: MemoryBudget;
-  /** gRPC requests wait until it resolves. HTTP requests do not. */
+  /** gRPC requests wait until this promise resolves. HTTP requests do not wait. */
   readonly serving: Promise<void>;
 }
 
@@ -78,7 +78,7 @@ export async function openClientListeners(
   const grpc = { tables, maxRequestBytes: config.maxRequestBytes, meters: calls, logger, serving };
   const gateway = new Gateway(grpc);
   const console = config.console === 'off' ? null : consolePages(config.console);
-  // The console uses the JSON API.
+  // The console needs the JSON API, so it is served only if the gateway is enabled.
   const http = httpRoutes(config.enableGrpcGateway ? { ...routes, gateway, console } : routes);
   const httpServer = await listenForHttp({
     ...port,

@@ -130,7 +130,10 @@ export async function prepareMember(
   };
 }
 
-/** An embedded member without listen URLs uses its advertised ones when it has peers. */
+/**
+ * The URLs on which to listen for peers. An embedded member may have no listen URLs. It then
+ * listens on its advertised peer URLs, but only if it has peers.
+ */
 function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): readonly string[] {
   const members = member.members();
   if (listenPeerUrls.length > 0 || members.length <= 1) return toUrls(listenPeerUrls);
@@ -144,20 +147,23 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();
   const record = members.find(({ id }) => id === peer);
-  // The peer's addition is not applied yet.
+  // This member has not yet applied the entry that adds the peer.
   if (!record) return members.some(({ management }) => management);
   const { isLearner, management, incarnation } = record;
   return isLearner && !!management && (management.isStopping || !incarnation);
 }
 
-/** The module is loaded only when it is used. @throws AuditFileError */
+/** Opens the audit log. Loads its module only if the log is enabled. @throws AuditFileError */
 async function openAudit({ auditLog, name }: ServerConfig, logger: Logger) {
   if (auditLog === null) return null;
   const { AuditLog } = await import('../api/interceptors/audit-log.js');
   return AuditLog.open({ path: auditLog, member: name, logger });
 }
 
-/** Clients get a part of the heap, and always room for some requests of the largest size. */
+/**
+ * The memory budget for clients. It is a fraction of the heap, but always large enough for several
+ * requests of the maximum size.
+ */
 function clientBudget(config: ServerConfig, member: Member, logger: Logger): MemoryBudget {
   const minBytes = MIN_LARGEST_REQUESTS * new ReceiveLimit(config.maxRequestBytes).bytes;
   return new MemoryBudget({

@@ -26,9 +26,12 @@ const NO_ADDRESS =
   'the address of this machine is unknown until another replica is discovered; ' +
   'to start sooner, set the peer URL to advertise';
 
-/** How a process finds the others, and calls them outside of consensus. */
+/** How a process finds the other processes of its cluster, and calls them outside of consensus. */
 export class PeerNetwork implements Network {
-  /** Replaced when only the member's stored data show that its peers use TLS. */
+  /**
+   * Null at first if the options show no need for TLS. It is set later if the member's stored data
+   * show that its peers use TLS.
+   */
   tls: Setup['peerTls'];
   readonly #ask;
   #discovered: readonly Discovered[] = [];
@@ -76,8 +79,9 @@ export class PeerNetwork implements Network {
       discover: async () => (isStatic ? otherPeerUrls(config) : toUrls(await this.#find(signal))),
       describe: async (url, timeoutMs = DESCRIBE_TIMEOUT_MS) => {
         const at = this.#discovered.find((one) => one.url === url);
-        // A connection to a name that discovery could not resolve might still succeed. But it would
-        // reach only one of the replicas, and hide that the others were not asked.
+        // Do not connect to a name that discovery could not resolve. The connection might succeed,
+        // but it would reach only one of the replicas behind that name, and hide that the others
+        // were not asked.
         if (at?.socketPath === null && isIP(at.host) === 0) {
           throw new Error('the name has no address, or DNS does not answer');
         }

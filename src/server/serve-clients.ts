@@ -19,7 +19,7 @@ import type { Startup } from './startup.js';
 
 /** Interval at which a starting member checks whether it is ready. */
 const READY_POLL_MS = 10;
-/** Without a leader, a member with data serves clients after this time. */
+/** A member that has data but no leader starts to serve clients after this time. */
 const MAX_READY_WAIT_MS = 5_000;
 
 interface Running
@@ -61,8 +61,8 @@ export async function serveClients(startup: Startup, running: Running) {
   await startup.waiting.closeProbes();
   const { disconnectClients, ...listeners } = await openClientListeners(startup, parts, resources);
   resources.add(() => backups?.stop());
-  // Backups start only after root exists, because a cluster restored from an earlier backup would
-  // have no users.
+  // Backups start only after the user root exists, because a cluster restored from a backup taken
+  // before that would have no users.
   void hasRoot.then(() => backups?.start());
   onAbort(stopping, () => services.health.setServing(false));
   onAbort(failed, () => {
@@ -75,8 +75,9 @@ export async function serveClients(startup: Startup, running: Running) {
 }
 
 /**
- * Resolves when authentication is enabled, and at once without `--initial-root-password-file`. If
- * the option cannot enable it, the member stops, and this never resolves.
+ * Applies `--initial-root-password-file`, and resolves when authentication is enabled. Resolves at
+ * once if the option is not set. If authentication cannot be enabled, the member stops and the
+ * promise never resolves.
  */
 async function initialRoot({ rootPassword, config, logger }: Startup, member: Member) {
   if (rootPassword === null) return;
@@ -98,7 +99,7 @@ async function openServices(startup: Startup, member: Member, audit: AuditLog | 
   const { config, jwtKeys } = startup;
   const logger = startup.logger.child(API);
   const tracing = await openTracing(startup, logger);
-  // The module is loaded only when it is used.
+  // Load the JWT module only if JWT tokens are configured.
   const tokens =
     jwtKeys && new (await import('../api/auth/jwt-tokens.js')).JwtTokens(member, jwtKeys, logger);
   return clientServices(member, logger, {
@@ -128,7 +129,7 @@ function scheduledBackups({ config, logger }: Startup, member: Member) {
   return schedule;
 }
 
-/** The modules are loaded only when they are used. */
+/** Starts distributed tracing if it is enabled. Its modules are loaded only in that case. */
 async function openTracing({ config, resources }: Startup, logger: Logger) {
   if (!config.enableDistributedTracing) return undefined;
   const [{ Tracing }, { TraceExporter }] = await Promise.all([

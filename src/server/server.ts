@@ -47,15 +47,16 @@ export async function startServer(
   const config = await chooseFreePorts(given);
   const setup = await readKeys(config, logger);
   hooks.onKeysRead?.();
-  // Wrong options and ports must fail before the identity is stored, because it depends on the peer
-  // URLs.
+  // Check options and ports before the member's identity is stored. The identity is derived from
+  // the peer URLs, so a wrong URL must be rejected first.
   const { backups, backupKeyFile } = config;
   if (backups) await openBackupStore(backups.directory, backupKeyFile, AbortSignal.abort());
   for (const { url } of [...config.listenPeerUrls, ...clientSideUrls(config)]) {
     await assertCanListen(url, hooks.signal);
   }
 
-  // One object for all members of the process, so that they see a reloaded --voters.
+  // All members that this process runs over time share this object, so that they see a reloaded
+  // value of --voters.
   const selfManagement = config.selfManagement && { ...config.selfManagement };
   if (selfManagement) await finishSettingAside(config);
   const readJoin = async () => {

@@ -7,8 +7,8 @@ import type { Waiting } from './waiting.js';
 
 export interface ServerHooks {
   /**
-   * Called once when the member fails, for example after a disk error. It does not serve requests
-   * any more.
+   * Called once when the member fails, for example after a disk error. The member then does not
+   * serve requests any more.
    */
   readonly onFailure: (error: Error) => void;
   /** Called after each change that a self-managed cluster makes automatically. Must not throw. */
@@ -21,7 +21,10 @@ export interface ServerHooks {
   readonly discover?: (() => Promise<readonly string[]>) | undefined;
   /** In a self-managed cluster: reads `--join` and `--voters` again. Must not reject. */
   readonly reload?: (() => Promise<ReplicaOptions>) | undefined;
-  /** In a self-managed cluster: returns the revision at which a new one begins. Default: 1. */
+  /**
+   * In a self-managed cluster: returns the revision at which a newly created cluster begins.
+   * Default: 1.
+   */
   readonly firstRevision?: () => number;
   /**
    * Called after a repair or a change of the address, and when a replica has joined its cluster

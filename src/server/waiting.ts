@@ -19,8 +19,8 @@ const STARTING = 'the member is starting';
 
 /**
  * The ports of a process that is not a member yet, and the reason why it waits. The client ports do
- * not speak gRPC, so that clients choose another endpoint. Each `open` may be repeated, and throws
- * ListenError.
+ * not speak gRPC, so that clients choose another endpoint. Each method that opens ports may be
+ * called more than once, and may throw ListenError.
  */
 export class Waiting implements WaitingPorts {
   #reason = STARTING;

@@ -10,7 +10,11 @@ import { DamageError } from './errors.js';
  */
 const CHECKSUM_BYTES = 4;
 
-/** @param keyChecksum the CRC-32 of the key, which reveals a value under a wrong key */
+/**
+ * Appends a checksum to `value`.
+ *
+ * @param keyChecksum the CRC-32 of the key. Including it detects a value stored under the wrong key
+ */
 export function seal(value: Buffer, keyChecksum = 0): Buffer {
   const sealed = Buffer.allocUnsafe(value.length + CHECKSUM_BYTES);
   sealed.set(value);

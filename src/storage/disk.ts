@@ -67,9 +67,9 @@ export interface Database {
   /** Approximate bytes of a range in the tables, including deleted and replaced values. */
   sizeOf(range: ScanRange): Promise<number>;
   /**
-   * Rewrites a range of at most PART_BYTES without its deleted and replaced values, unless a view
-   * is older than their removal. Reads and writes continue. Neither bound may be the key of a
-   * record.
+   * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. A value is kept
+   * if an open view was taken before the value was deleted or replaced. Reads and writes continue
+   * meanwhile. Neither bound may be the key of a record.
    */
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
@@ -98,8 +98,8 @@ export interface UnreadableEnd {
 
 /**
  * The data directory of one member, which holds databases and small files by name. A crash may
- * leave a database that can only be removed, not opened. This can happen after `remove`, and
- * between the creation of a database and its first write.
+ * leave a database that can only be removed, not opened. This can happen if the crash comes after a
+ * call of `remove`, or between the creation of a database and its first write.
  */
 export interface Disk {
   /** The path of the directory, for use in messages. */

@@ -8,8 +8,8 @@ import { RaftStoreOnDisk } from './raft-store.js';
 /**
  * Removes files that an earlier process left in a data directory and that the member does not need:
  * obsolete files of LevelDB, a snapshot that was not installed, and the unused log database.
- * Opening the databases does the same, but needs free space. Resolves to false if the disk is too
- * full for a part of the work.
+ * Opening the databases also removes these files, but needs free space. Resolves to false if the
+ * disk is too full for a part of the work.
  *
  * @throws DirectoryLockedError, DamageError
  */
@@ -22,7 +22,7 @@ export async function removeGarbage(
   const lock = () => openDataDirectory(path, { logDir }).catch(nullIfFull);
   let directory = await lock();
   if (directory === null) {
-    // Taking the lock needs a few free disk blocks.
+    // Taking the lock needs a few free disk blocks. Free them by removing LevelDB's message logs.
     for (const name of DATABASES) await disk.removeMessages(name);
     directory = await lock();
   }
@@ -31,8 +31,8 @@ export async function removeGarbage(
     for (const name of DATABASES) await removeObsoleteFiles(disk.describeLocation(name));
     const hasTwoKeySpaces = await allExist(disk, KV_DATABASES);
     if (!hasTwoKeySpaces && !(await allExist(disk, RAFT_DATABASES))) return true;
-    // Opening the log removes its unused database. The log is also the only record of which key
-    // space is in use.
+    // Open the log, for two reasons: opening it removes its unused database, and only the log
+    // records which of the two key space databases is in use.
     const store = await RaftStoreOnDisk.open(disk, logger).catch(nullIfFull);
     if (store === null) return false;
     await store.close();

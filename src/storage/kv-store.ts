@@ -33,7 +33,10 @@ export const TABLES: readonly Table[] = [
 ];
 const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
-/** Release 0.2.0 lacks the table `upload`, so its sum is stored and sent only if it is not 0. */
+/**
+ * The offset of the sum of the table `upload`. Release 0.2.0 lacks that table, so the sum is stored
+ * and sent only if it is not 0.
+ */
 const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
 
 function withAllSums(sums: Buffer): Buffer {
@@ -53,8 +56,8 @@ export function tableKey(table: Table, key: Buffer): Buffer {
 }
 
 /**
- * What a record adds to the sum of its table. If values never change, the key is
- * enough, and a removal needs no read.
+ * What a record adds to the sum of its table. In a table whose values never change, this depends
+ * only on the key, so that removing a record does not require reading its value.
  */
 function computeSummand(table: Table, keyChecksum: number, value: Buffer | null): number {
   const checksum = isAppendOnly(table) || value === null ? keyChecksum : crc32(value, keyChecksum);
@@ -135,7 +138,10 @@ function revisionAt(position: bigint): Revision {
   return { main: Number(position >> 32n), sub: Number(BigInt.asUintN(32, position)) };
 }
 
-/** The key of a record begins with these 12 bytes, and is longer (kv/revision-chunks.ts). */
+/**
+ * Returns a range bound for a position. The key of a record begins with the same 12 bytes but is
+ * longer (kv/revision-chunks.ts), so a bound is never the key of a record.
+ */
 function boundAt(position: bigint): Buffer {
   return tableKey('revision', Buffer.from(position.toString(16).padStart(24, '0'), 'hex'));
 }
@@ -152,7 +158,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   writtenBytes = 0;
   #lastWrite: Promise<void> = Promise.resolve();
 
-  /** @throws DamageError when it cannot be opened, or is missing without `create` */
+  /** @throws DamageError if the database cannot be opened, or is missing and `create` is not set */
   static async open(
     disk: Disk,
     name: string,

@@ -35,8 +35,9 @@ interface ForcedMark {
   /**
    * The progress of the repair:
    * - `begun`: the ids are new, but the other members might not have been removed yet.
-   * - `done`: `--force-new-cluster` has no effect.
-   * - `over`: `--force-new-cluster` may be used again.
+   * - `done`: the repair is complete, and `--force-new-cluster` has no effect if it is still set.
+   * - `over`: the member has since started without `--force-new-cluster`, so the option may be used
+   *   again.
    */
   readonly stage: 'begun' | 'done' | 'over';
 }

@@ -52,7 +52,7 @@ export class RaftChunks {
   #database: Database;
   /** The chunks in order and without gaps, as they will be on disk after the next write. */
   readonly #chunks: Chunk[] = [];
-  /** The next write replaces the log from this index on. Infinity: it replaces nothing. */
+  /** The next write replaces the log from this index on. Infinity if it replaces nothing. */
   #replaceFrom: LogIndex = Infinity;
   /** The consecutive entries to write next, starting at `#replaceFrom`. */
   #staged: LogEntry[] = [];

@@ -51,16 +51,19 @@ const MIN_FREED_BYTES = 4 * 1024 * 1024;
 const MAX_STATE_BYTES = 1024;
 
 /**
- * The maximum size of the entries in one write. It limits how long the first entry waits for the
- * last.
+ * The maximum size of the entries in one write. It limits how long the first entry of a write is
+ * delayed by the entries that are written with it.
  */
 const MAX_GROUP_BYTES = 8 * 1024 * 1024;
 
 /** What a data directory records of the incarnations of its member. */
 export interface IncarnationRecord {
-  /** The number of the last incarnation that the cluster may know of. 0: none. */
+  /** The number of the last incarnation that the cluster may know of, or 0 if there is none. */
   readonly published: number;
-  /** The cluster knew a later incarnation of the member than this data directory. */
+  /**
+   * Whether the cluster has refused this data directory, because the cluster knew of a later
+   * incarnation of the member.
+   */
   readonly isRefused: boolean;
 }
 
@@ -176,7 +179,7 @@ export class RaftStoreOnDisk implements RaftStore {
     if (!(await disk.exists(name))) {
       throw new LogElsewhereError(disk.path, `${path} does not exist`);
     }
-    // This check comes first, because LevelDB deletes these files when it opens the database.
+    // Check the write-ahead logs first, because LevelDB deletes them when it opens the database.
     for (const end of await disk.unreadableEnds(name)) {
       assertOnlyLastWrite(end, checkpoint.serial);
       logger.warn(
@@ -283,7 +286,7 @@ export class RaftStoreOnDisk implements RaftStore {
       stage: (operations) => operations.push(historyOperation(marker)),
     });
     const { before, after } = this.#chunks.bytesAround(marker.index);
-    // A compaction never copies more bytes than it frees.
+    // Replace the database only if that frees at least as many bytes as it has to copy.
     if (this.#replacing || before < Math.max(this.minFreedBytes, after)) return saved;
     this.#replacing = saved
       .then(() => this.#replaceDatabase())
@@ -420,7 +423,8 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /**
-   * Both databases have the same log when the checkpoint changes from one to the other.
+   * Copies the log to `successor`, and then makes the checkpoint name that database. At that moment
+   * both databases have the same log.
    *
    * @param state the last state that was written
    */
@@ -493,10 +497,12 @@ function readRecord(path: string, database: Database, key: Buffer, what: string)
 }
 
 /**
- * A write begins only after the previous one is synced, so a crash can leave only the last write
- * incomplete, and that write was not acknowledged. If another write follows an unreadable one, the
- * disk has damaged a synced write. Each write contains its number in a LogState. A client's value
- * cannot be mistaken for a LogState, because clients do not know the serial number.
+ * Checks that the unreadable end of a write-ahead log contains only the last write. A write begins
+ * only after the previous one is synced, so a crash can leave only the last write incomplete, and
+ * that write was not acknowledged. If another write follows an unreadable one, the disk has damaged
+ * a synced write. Each write contains its number in a LogState. A client's value cannot be mistaken
+ * for a LogState, because clients do not know the log's random `serial`, which every LogState
+ * contains.
  */
 function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
   const writesIn = (batches: Buffer): number[] => {

@@ -14,7 +14,7 @@ import { CHECKPOINT_FILE } from './raft-store.js';
  */
 
 /**
- * The folder with the data of the last member that was set aside. The data of earlier members are
+ * The folder that holds the most recently set-aside data. Data that were set aside earlier are
  * deleted.
  */
 export const SET_ASIDE = 'set-aside';
@@ -25,7 +25,10 @@ interface Directories {
   readonly walDir: string | null;
 }
 
-/** @param isKept false deletes the data. @throws DirectoryLockedError */
+/**
+ * @param isKept if false, the data are deleted instead of kept
+ * @throws DirectoryLockedError
+ */
 export function setAside(directories: Directories, isKept: boolean): Promise<void> {
   return moveTo(isKept ? SET_ASIDE : DISCARDED, directories);
 }

@@ -6,9 +6,9 @@ import { SnapshotStreamError } from './errors.js';
 import { KvStoreOnDisk, type KvView, TABLES } from './kv-store.js';
 
 /**
- * Encodes a key space as a leader sends it, as SnapshotChunk messages that each have a checksum.
+ * Encodes a key space as the SnapshotChunk messages that a leader sends. Each has a checksum.
  *
- * @throws DamageError before the last chunk is yielded
+ * @throws DamageError if the data are damaged. It is always thrown before the last chunk is yielded
  */
 export async function* snapshotChunks(view: KvView): AsyncGenerator<Buffer, undefined> {
   for (const table of TABLES) {

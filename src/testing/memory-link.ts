@@ -43,14 +43,17 @@ export class MemoryLink implements Link {
     connection?.close();
   }
 
-  /** Does not wait, because no other process takes the member over. */
+  /**
+   * Resolves at once. A real link waits here while another process takes over the member, which
+   * never happens in memory.
+   */
   async until(): Promise<void> {}
 }
 
 /** One end of a pipe. Bytes arrive in order, in a later turn of the event loop. */
 class MemorySocket extends EventEmitter implements ByteSocket {
   readonly peer: MemorySocket;
-  /** The other end always reads. */
+  /** Always 0, because the other end never stops reading. */
   readonly writableLength = 0;
   readonly writableNeedDrain = false;
   writable = true;

@@ -121,7 +121,8 @@ export class Authority {
       await createFile(files.key, keyPem, PRIVATE);
       await createFile(files.cert, cert, PUBLIC);
       await createFile(files.ca, await readFile(authorityFiles(this.directory).cert), PUBLIC);
-      // Only the key is secret, so a member that runs as another user needs to own only that file.
+      // Make the folder readable for everyone, because only the key is secret. A member that runs
+      // as another user then needs to own only the key file.
       await chmod(draft, 0o755);
       await syncFile(draft);
       await renameFile(draft, join(this.directory, owner.name));

@@ -75,7 +75,7 @@ export async function openTlsFiles(
     }
     return material;
   };
-  // This logs the warning at the start.
+  // Call it once now, so that a certificate that expires soon is reported at startup.
   await current();
   return { current };
 }
@@ -164,7 +164,7 @@ export function createMaterial(
     ...(rules.ciphers === null ? {} : { ciphers: rules.ciphers }),
     minVersion: rules.minVersion,
     maxVersion: rules.maxVersion,
-    // Resumed sessions would skip the check of the certificate.
+    // Disable session tickets, because a resumed session would skip the certificate check.
     secureOptions: constants.SSL_OP_NO_TICKET,
   };
   try {

@@ -29,7 +29,8 @@ export async function secureConnection(socket: Socket, tls: HandshakeTls): Promi
       secureContext: context,
       ...(isIP(tls.host) === 0 ? { servername: tls.host } : {}),
       ALPNProtocols: ['h2'],
-      // `whyRefused` checks both, with a better error message.
+      // Disable Node's checks of the certificate and of the host name. `whyRefused` makes both
+      // checks, with better error messages.
       rejectUnauthorized: false,
       checkServerIdentity: () => undefined,
     });

@@ -134,7 +134,8 @@ export class TlsAcceptor {
     this.#limited = new LimitedLog(options.logger);
     this.#server = createServer({
       requestCert: options.requiresClientCertificate,
-      // #onSecure checks the certificate, because it can log the reason and the client.
+      // #onSecure checks the certificate instead of Node, so that the log can name the client and
+      // the reason for a rejection.
       rejectUnauthorized: false,
       handshakeTimeout: HANDSHAKE_MS,
       noDelay: true,

@@ -19,7 +19,7 @@ import { deriveKey, KEY_ID_BYTES, type SecretKey } from './secret-key.js';
  *   listener  id of a key that both have, or OTHER_SECRET, or NO_SECRET
  */
 
-/** HTTP/2 connections begin with `PRI * HTTP/2.0`. */
+/** Begins the greeting. It differs from the start of HTTP/2, which is `PRI * HTTP/2.0`. */
 const HELLO = Buffer.from('RAFTKV/2');
 /** The greeting of a caller that runs release 0.2.0 with a secret. */
 const OUTDATED_HELLO = Buffer.from('RAFTKV/1');
@@ -106,8 +106,8 @@ export class PeerSecret {
 }
 
 /**
- * Sends the greeting, and reads the answer. Release 0.2.0 closes such a connection and logs a
- * misleading reason, so the error here includes upgrade advice.
+ * Sends the greeting, and reads the answer. A peer with release 0.2.0 closes the connection when it
+ * receives this greeting, and logs a misleading reason, so the error here includes upgrade advice.
  */
 async function greet(socket: Socket, greeting: Buffer): Promise<Buffer> {
   try {
@@ -132,7 +132,8 @@ export function acceptCaller(socket: Socket, secret: PeerSecret | null): Promise
     }
     const protocol = detectProtocol(start);
     if (protocol === 'TLS' || protocol === 'HTTP/1.1') {
-      // The HTTP error response shows either kind of caller that this is the wrong port.
+      // Send an HTTP error response. It shows both TLS and HTTP/1.1 callers that they have reached
+      // the wrong port.
       await send(socket, NOT_SUPPORTED);
       throw new Error(WRONG_PROTOCOL[protocol]);
     }

@@ -121,7 +121,8 @@ export async function openTls(
           untrustedReason(socket) ?? notAllowedReason(socket.getPeerCertificate(), allowed);
         return refusal ?? (plan.checksOrigin ? wrongOriginReason(socket) : null);
       },
-      // A list of allowed certificates replaces the comparison with the peer URLs.
+      // If a list of allowed names is configured, that list is checked instead of comparing the
+      // certificate with the peer URLs.
       checkMember: (certificate, hosts) =>
         requiresClientCertificate && !hasAllowList(allowed)
           ? notMemberReason(certificate, hosts)
@@ -173,6 +174,7 @@ export const CIPHER_SUITES: readonly string[] = [...Object.keys(OPENSSL_NAMES), 
 /** Converts names from CIPHER_SUITES to Node's notation. */
 export function toOpenSslCiphers(suites: readonly string[]): string {
   const older = suites.flatMap((suite) => OPENSSL_NAMES[suite] ?? []);
-  // Without these suites Node would disable TLS 1.3. Go does not let users select them either.
+  // Always add the TLS 1.3 suites, because Node would otherwise disable TLS 1.3. Go also always
+  // allows all of them.
   return [...older, ...TLS13_SUITES].join(':');
 }

@@ -85,8 +85,8 @@ function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
 
 function serialsIn(list: Buffer): string[] {
   const [signed] = readSequence(readDer(list)[0]);
-  // The entries follow the algorithm and the issuer, which are sequences too. Later fields have
-  // other tags.
+  // Find the list of revoked certificates. Skip the first fields, because the algorithm and the
+  // issuer are sequences too. The later fields, apart from that list, have other tags.
   const revoked = readSequence(signed)
     .slice(3)
     .find(({ tag, content }) => tag === Tag.SEQUENCE && content[0] === Tag.SEQUENCE);

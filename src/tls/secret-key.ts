@@ -68,8 +68,8 @@ export async function deriveKey(secret: string) {
       const fail = (reason: string | null): void =>
         reject(reason === null ? new DisconnectedError() : new Error(reason));
       socket.once('close', () => fail(null));
-      // A separate server for each socket ties the result to this socket, and has no session to
-      // resume.
+      // Create a separate server for each socket. Its events then concern only this socket, and it
+      // has no earlier session that a caller could resume.
       queue.add(socket, () =>
         createServer({ ...options, requestCert: true, rejectUnauthorized: false })
           .on('secureConnection', (secure) => resolve(secure.on('error', () => secure.destroy())))

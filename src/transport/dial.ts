@@ -9,8 +9,8 @@ import type { PeerSecret } from '../tls/peer-secret.js';
 import { type ClientTls, systemTls } from '../tls/port-tls.js';
 
 /**
- * A connection attempt is abandoned when nothing has arrived for this long, because TCP retransmits
- * lost packets at increasingly long intervals.
+ * A connection attempt is abandoned when nothing has arrived for this long. A new attempt is faster
+ * than waiting, because TCP retransmits lost packets at increasingly long intervals.
  */
 const SILENCE_MS = 2_000;
 /**
@@ -61,8 +61,8 @@ export async function dial(
     noDelay: true,
     autoSelectFamilyAttemptTimeout: ADDRESS_MS,
   });
-  // Node.js never removes the listener of its own `signal` option, so the sockets of all attempts
-  // would stay in memory.
+  // Do not use the socket's `signal` option. Node.js never removes the listener that it adds for
+  // that option, so the sockets of all attempts would stay in memory.
   socket.once(
     'close',
     onAbort(signal, () => socket.destroy(new Error('closed by this member'))),

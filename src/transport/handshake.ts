@@ -27,7 +27,7 @@ export interface Caller {
 }
 
 export interface HandshakeAnswer {
-  /** Sent first, if present. */
+  /** If present, it is sent to the caller before any refusal. */
   readonly introduction?: Introduction;
   /** Ends the connection, if present. */
   readonly refusal?: CallStatus | undefined;

@@ -35,8 +35,8 @@ export interface PeerCall extends PeerSecurity {
 }
 
 /**
- * Asks a replica to describe itself. While a static cluster migrates to `--join`, some of its
- * members lack the Join service.
+ * Asks a replica to describe itself. Falls back to DescribeCluster if the replica lacks the Join
+ * service, as some members do while a static cluster migrates to `--join`.
  */
 export function askReplica(call: PeerCall): Promise<Replica> {
   return describeReplica(call).catch((thrown: unknown) => {

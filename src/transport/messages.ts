@@ -24,8 +24,8 @@ import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
  */
 const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
- * At a million entries per second, a log takes a hundred years to reach this index. A snapshot with
- * a higher index would leave the log too little room to grow.
+ * The highest index that a received snapshot may have. A higher one would leave the log too little
+ * room to grow. Even at a million entries per second, a log takes a hundred years to get this far.
  */
 const MAX_SNAPSHOT_INDEX = 2 ** 52;
 

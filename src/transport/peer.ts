@@ -29,7 +29,10 @@ import { PeerStream } from './stream.js';
 
 /** The backoff between connection attempts. It doubles with each failure. */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
-/** How many failures (about one second) are not logged, because the peer may just be restarting. */
+/**
+ * The first failures to connect, up to this many, are not logged, because the peer may just be
+ * restarting. They take about one second.
+ */
 const QUIET_FAILURES = 4;
 /** Detects a dead connection, for example to a machine that lost power, within four seconds. */
 const KEEPALIVE_MS = 2_000;
@@ -158,7 +161,7 @@ export class Peer {
   /** Called when both ends have introduced themselves. */
   #begin(stream: PeerStream, { version }: Introduction): void {
     stream.begin(this);
-    // Members run different versions during an upgrade, but that should not last long.
+    // Warn about a different version. It is normal during an upgrade, but should not last long.
     if (version !== this.meter.version && version !== VERSION) {
       this.#logger.warn({ version }, 'a peer runs another version');
     }
@@ -239,8 +242,8 @@ export class Peer {
         unexpected = 0;
       } catch (thrown) {
         failures++;
-        // A peer that has answered is running, so restart the count. A joining peer closes its port
-        // once more when it becomes a member.
+        // A rejection shows that the peer is running, so restart the count. This matters for a
+        // joining peer, which briefly closes its port again when it becomes a member.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

@@ -54,7 +54,10 @@ export interface PeerServer {
   close(): Promise<void>;
 }
 
-/** A snapshot chunk of 1 MiB must not wait for window updates on a slow link. */
+/**
+ * The HTTP/2 flow control window. It is large so that a snapshot chunk of 1 MiB does not have to
+ * wait for window updates on a slow link.
+ */
 const WINDOW_BYTES = 4 * 1024 * 1024;
 /**
  * How long a connection may be silent before the server pings it. Connected members also ping each
@@ -118,8 +121,8 @@ export async function openPeerPort(
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
   });
-  // A member's connection is authenticated and has an open call, so unauthenticated clients cannot
-  // displace it.
+  // At the limit, unauthenticated callers cannot displace the connection of a member, because that
+  // connection is authenticated and has an open call.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {
@@ -206,7 +209,10 @@ function streamHandler(
 
 /** The methods for processes that are about to join. They reject client-only certificates. */
 function describeService({ describeCluster, join, tls }: PeerPortOptions, onRejected: OnRejected) {
-  /** Why the caller cannot be a member, or the member with these URLs. Null if it can. */
+  /**
+   * Returns why the caller's certificate cannot belong to a member, or null if it can. If
+   * `peerURLs` is given, the certificate must be valid for the member with these URLs.
+   */
   const check = (call: CallContext, peerURLs?: readonly string[]): CallStatus | null => {
     const hosts = peerURLs ? toHosts(peerURLs) : null;
     const reason = call.peerCertificate && tls?.checkMember(call.peerCertificate, hosts);

@@ -7,7 +7,10 @@ import { startThread } from '../../lib/threads.js';
 /** The file is next to this module, both in src and in dist/program. */
 const THREAD_FILE = 'bcrypt-thread.mjs';
 
-/** Computes bcrypt in a thread, because a hash takes about 0.1 s. One call at a time. */
+/**
+ * Computes bcrypt in a thread, because a hash takes about 0.1 s. Callers must make only one call at
+ * a time.
+ */
 export class Bcrypt {
   /** The thread starts when the first password is hashed or compared. */
   #thread: Worker | null = null;

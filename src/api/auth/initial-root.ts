@@ -34,7 +34,8 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<boolea
   while (!member.auth.view.isEnabled) {
     if (member.isStopped) return new Promise(() => undefined);
     try {
-      // A lagging member must not re-enable authentication after an administrator disabled it.
+      // Catch up first, so that a lagging member does not re-enable authentication after an
+      // administrator has disabled it.
       await member.linearizableRead();
       const operation = nextOperation(member.auth.view);
       if (operation === null) break;
@@ -49,7 +50,10 @@ export async function createInitialRoot(parts: InitialRootParts): Promise<boolea
   return member.auth.view.isEnabled;
 }
 
-/** Each change of users and roles raises the auth revision, and so does `auth disable`. */
+/**
+ * Derives the next command from the auth revision. This works because each change of users and
+ * roles raises that revision, and so does `auth disable`.
+ */
 function nextOperation(auth: AuthView): AuthOperation | null {
   if (auth.isEnabled) return null;
   if (auth.revision === 1) return AuthOperation.userAdd;

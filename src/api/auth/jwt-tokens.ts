@@ -14,13 +14,13 @@ import type { Authenticated, IssuedToken, TokenScheme } from './simple-tokens.js
 export interface JwtTokenOptions {
   /** `RS256`, `EdDSA`, ... Tokens with another method are rejected. */
   readonly signMethod: string;
-  /** Null: this member cannot issue tokens. */
+  /** Null if this member cannot issue tokens. */
   readonly signing: KeyObject | null;
   readonly verifying: KeyObject;
   readonly ttlMs: number;
   /**
-   * Milliseconds since 1970. Tokens expire by the wall clock, because all members have to agree on
-   * it.
+   * Returns the time in milliseconds since 1970. Tokens expire by the wall clock, because all
+   * members have to agree on the time of expiry.
    */
   readonly now?: () => number;
 }
@@ -56,7 +56,10 @@ export class JwtTokens implements TokenScheme {
    * pool that disk I/O also needs.
    */
   readonly #verifying = new LoginQueue();
-  /** Signing has its own queue, because verification must not wait for a leader. */
+  /**
+   * Signing waits for a linearizable read, which needs a leader. It has its own queue so that this
+   * wait does not block verification.
+   */
   readonly #signing = new LoginQueue();
   readonly #reads: SharedReads;
   readonly #now: () => number;
@@ -73,7 +76,8 @@ export class JwtTokens implements TokenScheme {
   }
 
   issue(authenticated: Authenticated, call: WaitingCall): Promise<IssuedToken> {
-    // This member may not know yet that the password has changed.
+    // Wait for a linearizable read before signing, because this member may not know yet that the
+    // password has changed.
     const read = this.#reads.fromNow();
     return this.#signing.run(call, async (endTurn) => {
       endTurn();
@@ -105,7 +109,8 @@ export class JwtTokens implements TokenScheme {
     return (
       this.#cached(token) ??
       this.#verifying.run(call, async (endTurn) => {
-        // An earlier call may have had the same token.
+        // Check the cache again, because a call ahead in the queue may have verified the same
+        // token.
         const cached = this.#cached(token);
         if (cached) return cached;
         endTurn();

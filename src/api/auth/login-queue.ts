@@ -10,8 +10,8 @@ import { CONTEXT_CANCELED, StatusError } from '../errors.js';
 export type WaitingCall = Pick<UnaryContext, 'peerAddress' | 'onCancel'>;
 
 /**
- * A job calls `endTurn` if it does something expensive. Otherwise the turn continues with similar
- * calls.
+ * A queued job. It calls `endTurn` if it does something expensive, so that other callers come next.
+ * Otherwise further jobs of the same caller may run in the same turn.
  */
 export type Work<T> = (endTurn: () => void) => Promise<T>;
 

@@ -17,9 +17,9 @@ const DEFAULT_PASSWORD_COST = 10;
 const MIN_COST = 4;
 const MAX_COST = 31;
 /**
- * A hash whose cost exceeds both this value and `--bcrypt-cost` matches no password. All logins
- * wait while a hash is computed, which takes about two seconds at this cost and days at the maximum
- * cost.
+ * A stored hash whose cost exceeds both this value and `--bcrypt-cost` is treated as matching no
+ * password. The reason is that all logins wait while a hash is computed, which takes about two
+ * seconds at this cost and days at the maximum cost.
  */
 const MAX_FOREIGN_COST = 14;
 /**
@@ -50,9 +50,9 @@ export function noPassword(): KvError {
  * Hashes and verifies passwords with bcrypt, as etcd does. It handles one password at a time, so it
  * never uses more than one processor core.
  *
- * A password is not examined before its turn, and a wrong password is always hashed and counted in
- * its turn. A caller therefore cannot test a guess cheaply by checking whether the response comes
- * early.
+ * A password is not examined before its turn in the queue, and a wrong password is then always
+ * hashed and counted as a failure. A caller therefore cannot test a guess cheaply by checking
+ * whether the response comes early.
  */
 export class Passwords {
   readonly counts = { failed: 0 };
@@ -143,8 +143,9 @@ export class Passwords {
   }
 
   async #matches(password: string, hash: string, endTurn: () => void): Promise<boolean> {
-    // Every character takes at least one byte. The extra character avoids splitting a surrogate
-    // pair at the limit.
+    // bcrypt uses only the first MAX_PASSWORD_BYTES bytes. Cutting after that many characters is
+    // safe, because every character takes at least one byte. One extra character is kept so that a
+    // surrogate pair at the limit is not split.
     const used = password.slice(0, MAX_PASSWORD_BYTES + 1);
     const digest = createHmac('sha256', this.#secret).update(`${hash} ${used}`).digest('base64');
     if (this.#verified.get(digest)) return true;

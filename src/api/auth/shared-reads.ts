@@ -9,7 +9,10 @@ export class SharedReads {
 
   constructor(private readonly member: Pick<MemberApi, 'linearizableRead'>) {}
 
-  /** Call this when a call arrives. The returned function waits for a read that started later. */
+  /**
+   * Call this when a call arrives. The returned function waits for a linearizable read that started
+   * after this moment.
+   */
   fromNow(): (endTurn: () => void) => Promise<void> {
     const tooOld = this.#latest;
     return (endTurn) => {

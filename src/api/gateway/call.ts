@@ -103,7 +103,7 @@ export class GatewayCall implements UnaryContext {
 
   fail(status: CallStatus): void {
     if (!this.setOver(status.code)) return;
-    // The client may still be sending the body.
+    // Close the connection after the response, because the client may still be sending the body.
     if (!this.request.complete && !this.response.headersSent) {
       this.response.setHeader('connection', 'close');
     }
@@ -114,8 +114,8 @@ export class GatewayCall implements UnaryContext {
   }
 
   /**
-   * Called when the server stops. A call with a cancel listener waits for an event, so it may never
-   * end by itself.
+   * Called when the server stops. Fails the call if it has a cancel listener, because such a call
+   * is waiting for an event and may never end by itself.
    */
   drain(): void {
     if (this.#onCancel) this.fail(SERVER_STOPPED);

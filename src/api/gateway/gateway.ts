@@ -48,8 +48,8 @@ const JSON_OVERHEAD_BYTES = 64 * 1024;
 /** If a request is larger than this, its credentials are checked before its body is read. */
 const MAX_ANONYMOUS_BYTES = 64 * 1024;
 /**
- * The size limit for one object in the body of a stream. An incomplete object is parsed again each
- * time another chunk arrives.
+ * The size limit for one object in the body of a stream. The limit is small because an incomplete
+ * object is parsed again each time another chunk arrives.
  */
 const MAX_OBJECT_BYTES = 16 * 1024;
 const BETWEEN_OBJECTS = /(?<=\})\s*(?=\{)/;
@@ -113,12 +113,13 @@ export class Gateway {
     call.setRejectable(true);
     await this.#receiveMessage(method, call, (message) => {
       call.setRejectable(false);
-      // The client may wait for a lock, for example.
+      // Disable the socket's timeout, because the call may take long, for example to wait for a
+      // lock.
       call.request.socket.setTimeout(0);
       handler(message, call, (failure, reply = EMPTY) => {
         call.onCancel(null);
         if (failure) return call.fail(failure);
-        // The caller may be the state machine, which must not see an exception.
+        // The state machine may be running this callback, so no exception may escape from it.
         try {
           sendReply(method, call, reply);
         } catch (thrown) {

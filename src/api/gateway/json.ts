@@ -25,7 +25,10 @@ export class JsonError extends StatusError {
 const MAX_VALUES = 50_000;
 /** Every value except the first is preceded by one of these characters. */
 const SEPARATORS = Buffer.from(',[{');
-/** The maximum nesting depth of messages. Encoding each level copies all the levels inside it. */
+/**
+ * The maximum nesting depth of messages. It is limited because encoding each level copies all the
+ * levels inside it.
+ */
 const MAX_DEPTH = 64;
 
 /**
@@ -59,15 +62,16 @@ export function parseJson(json: Buffer): unknown {
 }
 
 /**
- * Very long property names of equal length all collide in V8's string table, even across requests.
+ * Whether the JSON text has a very long property name. Such names are rejected, because all of
+ * equal length collide in V8's string table, even across requests.
  */
 function hasLongName(text: string): boolean {
   if (text.length <= MAX_HASHED_LENGTH) return false;
   let count = 0;
   for (const [, content = '', colon] of text.matchAll(STRING_OR_NAME)) {
     if (colon && content.length > MAX_HASHED_LENGTH) return true;
-    // A text with more strings than names plus values is invalid, and the parser stops at the
-    // error.
+    // A valid text has at most one name for each of its MAX_VALUES values. With more strings it is
+    // invalid, and the parser will stop at the error, so the rest need not be scanned.
     if (++count > 2 * MAX_VALUES) break;
   }
   return false;
@@ -144,7 +148,7 @@ function writeValue(writer: WireWriter, field: Field, json: unknown, depth: numb
 /** Also accepts the URL-safe alphabet, and text without padding. */
 function base64In({ name }: Field, text: string): Buffer {
   const bytes = Buffer.from(text, 'base64');
-  // Node.js ignores invalid characters.
+  // Node.js skips invalid characters when it decodes base64, so detect them by the decoded length.
   const letters = text.replace(/[\s=]/g, '').length;
   if (letters % 4 === 1 || bytes.length !== Math.floor((letters * 3) / 4)) {
     throw invalid(name, text);
@@ -169,7 +173,10 @@ function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | und
   return integer;
 }
 
-/** The value is shortened, since it can be large or deeply nested. */
+/**
+ * The error for an invalid field value. Its message shows the value in shortened form, since the
+ * value can be large or deeply nested.
+ */
 function invalid(name: string, json: unknown): JsonError {
   let values = 0;
   const shortened = JSON.stringify(json, (_key, value: unknown) =>

@@ -38,7 +38,7 @@ export class ResponseWriter {
    * @param encodedBytes the size of the message
    * @param text its JSON, in pieces
    * @param hadRoom see `ConnectionMemory.addUnread`
-   * @returns false: the caller should wait for `onDrain`
+   * @returns false if the caller should wait for `onDrain`
    */
   write(encodedBytes: number, text: Iterator<string, void>, hadRoom = false): boolean {
     const bytes = encodedBytes + MESSAGE_BYTES;

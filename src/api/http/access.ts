@@ -91,7 +91,10 @@ function isFromOtherOrigin(request: IncomingMessage): boolean {
   return origin !== undefined && origin.replace(/^https?:\/\//, '') !== readAuthority(request);
 }
 
-/** The user has followed a link. The page with the link cannot read the response. */
+/**
+ * Whether the request results from the user following a link. Such a request is harmless, because
+ * the page with the link cannot read the response.
+ */
 function isNavigation({ method, headers }: IncomingMessage): boolean {
   return (
     method === 'GET' &&

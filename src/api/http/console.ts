@@ -46,7 +46,7 @@ export type ConsolePages = (
 /**
  * Serves the web console below /console. Files are read when they are requested for the first time.
  *
- * @param access `read-only`: the pages offer no changes
+ * @param access with `read-only`, the pages have no controls that change data
  */
 export function consolePages(access: 'on' | 'read-only'): ConsolePages {
   const files = new Map<string, ServedFile>();
@@ -57,7 +57,7 @@ export function consolePages(access: 'on' | 'read-only'): ConsolePages {
       sendText(response, 405, 'Method Not Allowed\n');
       return true;
     }
-    // All other paths are pages of the console.
+    // Any path that does not name a file is a page of the console, and gets index.html.
     const name = path.slice(PATH.length + 1);
     const served = FILES.has(name) ? name : 'index.html';
     const file = files.get(served) ?? read(served, access);

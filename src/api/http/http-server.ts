@@ -30,8 +30,8 @@ import { formatRemoteAddress } from '../../net/peer-address.js';
 const STALL_MS = 60_000;
 
 /**
- * The limit is generous because browsers send localhost the cookies of every program on this
- * machine.
+ * The size limit for the headers of a request. It is generous because a browser's request to
+ * localhost carries the cookies of every program on that machine.
  */
 const MAX_HEADER_BYTES = 64 * 1024;
 
@@ -40,8 +40,9 @@ const STRING_BYTES = 32;
 
 const END_OF_HEADERS = Buffer.from('\r\n\r\n');
 /**
- * This size is a compromise. A slice holds only a few requests, and a body with many empty lines
- * still yields few slices.
+ * The minimum size of the slices in which input is passed to the HTTP parser. It is small enough
+ * that a slice holds only a few requests, and large enough that a body with many empty lines is not
+ * cut into many slices.
  */
 const MIN_SLICE_BYTES = 128;
 
@@ -59,7 +60,10 @@ export function findConnection({ socket }: IncomingMessage): HttpConnection {
 export class HttpConnection implements ChargedConnection, Evictable, ServedConnection {
   readonly peerAddress: string;
   readonly memory: ConnectionMemory;
-  /** Set by the handler while it has not executed the request. */
+  /**
+   * Rejects the current request. The handler sets it, and clears it when it begins to execute the
+   * request.
+   */
   rejectRequest: (() => void) | null = null;
   idleSince = performance.now();
 
@@ -103,7 +107,8 @@ export class HttpServer {
     private readonly listener: RequestListener,
     private readonly budget: MemoryBudget,
   ) {
-    // The body of a JSON stream may have no end. The timeout of the socket detects a stalled one.
+    // There is no request timeout, because the body of a JSON stream may never end. The timeout of
+    // the socket detects a stalled request instead.
     const limits = { keepAliveTimeout: 0, requestTimeout: 0, maxHeaderSize: MAX_HEADER_BYTES };
     // Node must not answer any request by itself, because only #onRequest detects pipelining.
     const onRequest: RequestListener = (request, response) => this.#onRequest(request, response);
@@ -129,7 +134,8 @@ export class HttpServer {
         parse(chunk.subarray(start, end));
         start = end;
       }
-      // These are the incomplete headers of the next request.
+      // If no request is in progress, the chunk holds incomplete headers of the next request. The
+      // parser keeps them in memory, so charge them.
       if (!this.#busy.has(socket)) connection.memory.add(chunk.length);
     };
     const parse = interceptHttpParser(socket, inTurns(socket, connection.memory, parseInSlices));
@@ -138,8 +144,8 @@ export class HttpServer {
 
   #onRequest(request: IncomingMessage, response: ServerResponse): void {
     const { socket } = request;
-    // Node does not report when a client that has sent several requests at once disconnects, so
-    // their calls would never end.
+    // Close a connection that pipelines requests. Node does not report when such a client
+    // disconnects, so its calls would never end.
     if (this.#busy.has(socket)) {
       socket.destroy();
       return;
@@ -180,7 +186,7 @@ export class HttpServer {
 /**
  * Returns a listener for the data of a socket, which passes the data to `onChunk` in the
  * connection's next turn. Until then the data is charged to `memory` and stays in the socket, so
- * that the end of the connection does not overtake it.
+ * that the socket does not report its end before the data has been handled.
  */
 function inTurns(
   socket: Socket,
@@ -190,7 +196,8 @@ function inTurns(
   let state: 'idle' | 'waiting' | 'reading' = 'idle';
   let chargedBytes = 0;
   const read: Task = () => {
-    // A response that has ended meanwhile has released all of the memory.
+    // If a response has ended in the meantime, it has already released all of the connection's
+    // memory, so never release more than is still held.
     memory.add(-Math.min(chargedBytes, memory.heldBytes));
     chargedBytes = 0;
     state = 'reading';

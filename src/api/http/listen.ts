@@ -16,7 +16,10 @@ import { SERVER_STOPPED, toStatus } from '../errors.js';
 import { HttpServer } from './http-server.js';
 
 export interface HttpListenerOptions {
-  /** `http://host:port` or https, or a socket in the file system. Port 0 takes a free one. */
+  /**
+   * The URLs to listen on: `http://host:port`, `https://host:port`, or a Unix socket. Port 0
+   * selects a free port.
+   */
   readonly listenUrls: readonly string[];
   /** Handles requests that are not gRPC. */
   readonly http: RequestListener;
@@ -31,7 +34,7 @@ export interface HttpListenerOptions {
 
 export interface ClientListenerOptions
   extends HttpListenerOptions, Omit<GrpcServerOptions, 'toStatus' | 'logger'> {
-  /** gRPC connections wait until it resolves. */
+  /** gRPC connections are not served until this promise resolves. */
   readonly serving?: Promise<void>;
   /** Called when the listener closes. Has to end HTTP requests that wait for an event. */
   readonly onDrain?: () => void;

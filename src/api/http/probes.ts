@@ -52,7 +52,8 @@ export function probes(
       if (!isExpected(thrown)) throwStatus(thrown);
     }
   };
-  // A member whose data is being replaced is not ready, but must not be restarted.
+  // A member whose data is being replaced is not ready, but it passes the liveness check, because
+  // it must not be restarted.
   const livenessRead: Check = async () => {
     if (!member.isReplacingData)
       await localRead((error) => isRefusal(error) || isDataUnavailable(error));
@@ -68,12 +69,13 @@ export function probes(
   };
   const diskSpace: Check = async () => {
     const { isLow, isNeeded, freeBytes } = member.maintenance.disk;
-    // If the cluster has no quorum without this member, it stays ready, so that clients can delete
-    // keys to free space.
+    // A member with an almost full disk stays ready if the cluster has no quorum without it, so
+    // that clients can delete keys to free space.
     if (isLow && !isNeeded) throw new Error(`disk almost full, ${freeBytes} bytes free`);
   };
 
-  // Reads may work while the disks of a majority hang, because heartbeats confirm them.
+  // A linearizable read needs only heartbeats, so it can succeed even if the disks of a majority
+  // hang. This check detects that case.
   const commit: Check = async () => {
     const health = await member.reporter.recentHealth();
     if (health && health.tolerance < 0) {
@@ -109,7 +111,8 @@ export function probes(
     const text = JSON.stringify({ health: reason === '' ? 'true' : 'false', reason });
     return reason === '' ? { status: 200, text } : { status: 503, text: `${text}\n` };
   };
-  // Callers share one round of requests, so that they cannot flood the peers.
+  // /can-stop asks all peers for their status. Concurrent callers share one round of these
+  // requests, so that they cannot flood the peers.
   let round: Promise<PageContent> | null = null;
   return new Map([
     ['/health', health],
@@ -137,8 +140,8 @@ function describeFailure(name: string, check: Check): Promise<string> {
 }
 
 /**
- * Probes are not authenticated. If the member rejects the read only for that reason, the check
- * succeeds, as in etcd.
+ * Whether the member has rejected a read because the caller is not authenticated or authorized.
+ * Probes send no credentials, so such a rejection counts as success, as in etcd.
  */
 function isRefusal(error: unknown): boolean {
   return (

@@ -113,7 +113,9 @@ async function sendPage(
   sendText(response, status, text, contentType);
 }
 
-/** The text for people who open the address in a browser. The status is 404, as in etcd. */
+/**
+ * The text of the page for people who open the address in a browser. The status is 404, as in etcd.
+ */
 function overview(paths: readonly string[]): string {
   const topLevel = paths.filter((path) => path.lastIndexOf('/') === 0);
   return (

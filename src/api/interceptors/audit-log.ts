@@ -10,8 +10,8 @@ class AuditFileError extends RaftkvError {
 }
 
 /**
- * A larger file is renamed to `<path>.1`, the previous `.1` to `.2`, and so on, and a new file is
- * started.
+ * A file that exceeds this size is renamed to `<path>.1`, the previous `.1` to `.2`, and so on, and
+ * a new file is started.
  */
 const MAX_FILE_BYTES = 100 * 1024 * 1024;
 /** How many renamed files are kept. */
@@ -34,7 +34,8 @@ export class AuditLog {
   #fileBytes = 0;
   #isClosed = false;
   /**
-   * `close` waits for this, because a file that is closed while being reopened would never close.
+   * Resolves when the file has been reopened. `close` waits for it, because closing the file during
+   * a reopen would never complete.
    */
   #reopened: Promise<unknown> = Promise.resolve();
 
@@ -56,7 +57,8 @@ export class AuditLog {
   /** @throws AuditFileError when the file cannot be opened */
   static async open(options: AuditLogOptions): Promise<AuditLog> {
     try {
-      // Try the file first, because pino throws at process exit if it could not open its file.
+      // Check first that the file can be opened, because otherwise pino would throw at process
+      // exit.
       const file = await open(options.path, 'a', 0o600);
       const { size } = await file.stat();
       await file.close();
@@ -102,7 +104,7 @@ export class AuditLog {
     this.#fileBytes = 0;
     const { path } = this.options;
     for (let age = KEPT_FILES; age > 0; age--) {
-      // An older file may be missing.
+      // Ignore errors, because not all of the older files may exist.
       await rename(age === 1 ? path : `${path}.${age - 1}`, `${path}.${age}`).catch(
         () => undefined,
       );

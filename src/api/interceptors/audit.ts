@@ -33,7 +33,10 @@ export interface AuditEntry {
   readonly about: RequestSummary;
 }
 
-/** A log line that counts a user's calls that exceeded the limit since the previous such line. */
+/**
+ * A log line that reports how many of a user's calls were left out of the log, because of the
+ * hourly limit, since the previous such line.
+ */
 export interface Omission {
   /** Null stands for all callers that are not existing users. */
   readonly user: string | null;
@@ -46,7 +49,7 @@ export interface AuditOptions {
   readonly level: AuditLevel;
 }
 
-/** Texts of rejections whose status code does not identify them. */
+/** The error messages that mark a call as rejected although its status code does not show that. */
 const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissionDenied]);
 
 /**
@@ -56,7 +59,8 @@ const REJECTION_TEXTS = new Set<string>([EtcdError.userEmpty, EtcdError.permissi
  */
 export const MAX_LIMITED_ENTRIES = 500;
 /**
- * An entry counts against the limit once per block of this many characters in its names and keys.
+ * A large entry counts several times against MAX_LIMITED_ENTRIES: once for each block of this many
+ * characters in its names and keys.
  */
 const ENTRY_CHARACTERS = 256;
 const HOUR_MS = 3_600_000;

@@ -21,8 +21,8 @@ type Access = Method['access'];
 const OVERHEAD_BYTES = 1024;
 
 /**
- * Null means that the call may begin. Every call needs a decision, so it is a promise only if it
- * has to wait.
+ * The status with which to reject a call, or null if the call may begin. Every call needs a
+ * decision, so to keep it cheap, it is a promise only if the decision has to wait.
  */
 type Decision = CallStatus | null | Promise<CallStatus | null>;
 
@@ -51,7 +51,7 @@ export class Authorizer {
    */
   checkRequest(method: Method, call: CallContext & WaitingCall, request: Buffer): Decision {
     const { name, access } = method;
-    // Clients may send their expired token when they log in again.
+    // Do not check the token of a login, because clients may send their expired token with it.
     if (name === 'Authenticate') return null;
     // An empty transaction needs no permission, so it needs no authenticated caller.
     const needed = request.length === 0 && access === 'KEYS' ? 'ANYBODY' : access;
@@ -85,7 +85,8 @@ export class Authorizer {
     waiting: WaitingCall,
     access = method.access,
   ): Decision {
-    // A member reports its status even when it cannot apply entries.
+    // Diagnostic calls do not wait for the member to catch up, so that it can report its status
+    // even when it cannot apply entries.
     const isDiagnostic = method.local && access !== 'ROOT';
     if (isDiagnostic || !this.member.auth.isBehind) {
       return this.#decide(access, call, known, waiting);

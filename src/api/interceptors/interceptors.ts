@@ -91,7 +91,8 @@ export class Interceptors {
         [...streams].map(([path, handler]) => [path, this.#stream(methodAt(path), handler)]),
       ),
       authenticate: (call) => this.parts.authorizer.authenticate(call),
-      // A transaction may release a lock, so it must be decoded before it can be refused.
+      // Only these methods may be refused before their request is decoded. Txn is not among them,
+      // because only decoding shows whether a transaction releases a lock, which is urgent.
       earlyAdmission: new Map([
         [KVService.Put.path, admission],
         [KVService.Range.path, admission],
@@ -231,7 +232,7 @@ function isServed(member: MemberApi, method: Method, request?: Buffer): boolean 
   try {
     return RangeRequest.decode(request).serializable;
   } catch (error) {
-    // The handler returns the error for a malformed request.
+    // Let a malformed request through, so that the handler returns the proper error for it.
     if (error instanceof MalformedMessageError) return true;
     throw error;
   }

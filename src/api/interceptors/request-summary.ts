@@ -25,7 +25,10 @@ export type RequestSummary = Readonly<
   Record<string, string | number | readonly string[] | readonly KeySummary[]>
 >;
 
-/** The fields that the option `log` of the method names. Empty if the request is malformed. */
+/**
+ * Returns the request fields that are listed in the method's `log` option. The result is empty if
+ * the request is malformed.
+ */
 export function summarizeRequest({ log, request: type }: Method, request: Buffer): RequestSummary {
   if (log.length === 0) return {};
   try {

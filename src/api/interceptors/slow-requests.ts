@@ -79,7 +79,7 @@ export class SlowRequests {
   }
 }
 
-/** To a tenth of a millisecond. */
+/** Rounds each time to a tenth of a millisecond. */
 function rounded(times: Record<string, number>): Record<string, number> {
   return Object.fromEntries(
     Object.entries(times).map(([name, ms]) => [name, Math.round(ms * 10) / 10]),

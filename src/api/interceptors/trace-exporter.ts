@@ -8,7 +8,10 @@ import { toAttributes } from './tracing.js';
 
 const EXPORT = '/opentelemetry.proto.collector.trace.v1.TraceService/Export';
 
-/** As in OpenTelemetry's own packages. Spans are dropped while the queue is full. */
+/**
+ * These values are the same as in OpenTelemetry's own packages. Spans are dropped while the queue
+ * is full.
+ */
 const INTERVAL_MS = 5_000;
 const MAX_QUEUED = 2048;
 const MAX_BATCH = 512;

@@ -4,11 +4,11 @@ import type { CallContext, CallStatus } from '../../rpc/handlers.js';
 import type { Method } from '../../rpc/service.js';
 import { Status, STATUS_NAMES } from '../../rpc/status.js';
 
-/** The kind of span for a call of a server, and the status code for an error, in OpenTelemetry. */
+/** OpenTelemetry's numbers for the span kind "server" and for the status code "error". */
 const SERVER = 2;
 const ERROR = 2;
 
-/** The statuses that etcd reports as errors: the server is the cause, and not the request. */
+/** The statuses for which etcd marks a span as failed. They blame the server, not the request. */
 const SERVER_ERRORS: ReadonlySet<Status> = new Set([
   Status.UNKNOWN,
   Status.DEADLINE_EXCEEDED,

@@ -81,15 +81,15 @@ export function authService(
       try {
         return await tokens.issue(authenticated, call);
       } catch (thrown) {
-        // Users or roles have changed meanwhile.
+        // Try again if users or roles have changed since the password was verified.
         if (!(thrown instanceof KvError && thrown.code === 'KV_AUTH_OLD_REVISION')) throw thrown;
       }
     }
   };
 
   /**
-   * If the request has no password, it contains the hash instead. If the hash is empty too, no
-   * password will match.
+   * Returns the password hash to store. A request without a password contains the hash instead. If
+   * the hash is empty too, no password will match.
    */
   const newHash = async (
     request: AuthUserChangePasswordRequest,

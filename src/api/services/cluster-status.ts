@@ -19,7 +19,8 @@ import { unary } from './handler.js';
 
 /** raftkv.status.ClusterStatus. */
 export function clusterStatusService(member: MemberApi, logger: Logger): ServiceTable {
-  // Unauthenticated clients share one round of requests, so that they cannot flood the peers.
+  // MissingVoters needs no login, and asks all peers for their status. Concurrent callers share one
+  // round of these requests, so that they cannot flood the peers.
   let round: Promise<string[]> | null = null;
   const findMissing = (): Promise<string[]> =>
     (round ??= member.reporter

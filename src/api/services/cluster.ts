@@ -91,7 +91,7 @@ export function addedMemberId(
   unixSeconds: number,
   isTaken: (id: bigint) => boolean,
 ): bigint {
-  // If the id is taken, the next second gives another one.
+  // If the id is already taken, hash again with the time increased by one second.
   for (let second = unixSeconds; ; second++) {
     const hash = createHash('sha1');
     const id = hash.update(peerURLs.join('')).update(String(second)).digest().readBigUInt64BE(0);

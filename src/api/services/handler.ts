@@ -130,8 +130,8 @@ const REVISION_TAG = 0x18;
 const TERM_TAG = 0x20;
 
 /**
- * Encodes responses with their ResponseHeader. Written by hand because it is part of every hot
- * response.
+ * Encodes responses with their ResponseHeader. The encoding is written by hand for speed, because
+ * every response on the hot path has a header.
  */
 export class ResponseEncoder {
   /** Cluster id and member id, encoded once. */

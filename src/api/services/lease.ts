@@ -62,8 +62,8 @@ export function leaseService(
 }
 
 /**
- * The maximum number of responses per stream that may be waiting for the member, for earlier
- * responses, or for a client that does not read.
+ * The maximum number of pending responses per stream. A response is pending while it waits for the
+ * member's result, for earlier responses, or for the client to read it.
  */
 export const MAX_WAITING_RESPONSES = 10_000;
 
@@ -88,7 +88,8 @@ export function keepAliveStream(
   let hasClientEnded = false;
   let isBlocked = false;
 
-  // The stream's deadline does not limit how long the member may wait for the leader.
+  // Omit the stream's deadline from this context, so that it does not limit how long a renewal may
+  // wait for the leader.
   const call = {
     get caller() {
       return context.caller ?? null;

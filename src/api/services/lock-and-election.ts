@@ -116,7 +116,7 @@ function readLeader(store: RecipeStore, name: KeyString): Promise<RangeResponse>
 
 /**
  * Observe: sends the leader whenever it has changed or proclaimed a value, until the client
- * cancels. A slow client misses values.
+ * cancels. A slow client may miss intermediate values.
  */
 function observe(recipes: Recipes) {
   const { parts } = recipes;

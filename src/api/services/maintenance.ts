@@ -117,7 +117,10 @@ function encodeStatus(member: MemberApi): Buffer {
   });
 }
 
-/** Limit for raised alarms. As in etcd, the member id of an alarm need not exist. */
+/**
+ * The maximum number of active alarms. A limit is needed because, as in etcd, an alarm can be
+ * raised for any member id, even one that does not exist.
+ */
 const MAX_ALARMS = 1000;
 
 /** Returns AlarmResponse without its header. */
@@ -146,8 +149,8 @@ const UNKNOWN_ACTION = etcd(Status.UNKNOWN, 'unknown method');
 const VERSION = /^\d{1,18}\.\d{1,18}(\.\d{1,18}(-[0-9A-Za-z.-]*)?(\+.*)?)?$/;
 
 /**
- * Fails with the errors of etcd. There is no earlier version whose members could read the data, so
- * no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds
+ * Rejects a Downgrade request with the same errors as etcd. No earlier version could read the data,
+ * so no target version is valid and no downgrade is ever in progress. As in etcd, CANCEL succeeds
  * anyway.
  */
 async function checkDowngrade(
@@ -192,9 +195,9 @@ export function snapshotHandler(
 }
 
 /**
- * Waits until the member has applied all acknowledged writes. If it cannot reach a majority that
- * stores entries, it resolves to false instead of failing, because that is when a backup is needed
- * most.
+ * Waits until the member has applied all acknowledged writes. If no majority of the voters is
+ * reachable and able to store entries, this function resolves to false instead of failing, because
+ * that is when a backup is needed most.
  */
 async function catchUp(
   member: Pick<MemberApi, 'linearizableRead' | 'reporter'>,

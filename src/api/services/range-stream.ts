@@ -31,8 +31,9 @@ export function rangeStreamHandler(
     logger,
     async (request, send, call, _cancelled, withRoom) => {
       checkRangeStream(request);
-      // A part shows where the next part begins only if the range is sorted by key. Any other order
-      // requires reading the whole range, as Range does.
+      // Reading in parts works only if the range is sorted by key, because each part continues from
+      // the last key of the previous one. Any other order requires reading the whole range, as
+      // Range does.
       if (request.countOnly || request.sortTarget !== SortTarget.KEY) {
         const whole = await withRoom(
           () => range(member, request, call),

@@ -36,8 +36,9 @@ import { LocalCall, type LocalServices } from '../local-services.js';
 import { unary } from './handler.js';
 
 /*
- * The services Lock and Election run etcd's recipes on the member, over the other services and with
- * the permissions of the caller. They use the same keys as Go's package `concurrency`.
+ * The Lock and Election services run etcd's client-side algorithms for locks and elections
+ * ("recipes") inside the member. The recipes call the other services with the permissions of the
+ * caller, and use the same keys as Go's package `concurrency`.
  */
 
 /** The memory of a call that waits for a lock or an election, with its watch. */
@@ -57,7 +58,8 @@ export interface RecipeParts {
 /** The key space for one call. */
 export class RecipeStore implements QueueStore {
   /**
-   * These requests are charged to the client's call, but they continue if that call is cancelled.
+   * The budget for the requests that the recipe makes. They are charged to the client's call, but
+   * they continue if that call is cancelled.
    */
   readonly #budget: CallBudget;
 
@@ -74,7 +76,10 @@ export class RecipeStore implements QueueStore {
     return this.parts.member.isUpToDate;
   }
 
-  /** By default, a request does not start after the client's deadline. Releases pass Infinity. */
+  /**
+   * Calls a method of the member. By default, the request does not start after the client's
+   * deadline. Requests that release a lock pass Infinity as the timeout, so that they always run.
+   */
   async call<Request, Response>(
     method: Method<Request, Response>,
     request: Input<Request>,
@@ -123,9 +128,9 @@ export class RecipeStore implements QueueStore {
 
   /**
    * Resolves after the first event for which `isLast` returns true, or when the history was
-   * compacted. Rejects when the caller loses the permission to read the keys. It watches the member
-   * directly, because if events arrived in a later turn of the event loop, the writes of the old
-   * and the new owner of a lock would no longer share a write to the disk.
+   * compacted. Rejects when the caller loses the permission to read the keys. This method watches
+   * the member directly, so that events arrive in the same turn of the event loop. That lets the
+   * writes of the old and the new owner of a lock share one disk write.
    */
   untilEvent(
     { key, rangeEnd = '' }: KeySelector,
@@ -186,7 +191,10 @@ export interface OwnedKey {
   readonly key: KeyString;
   readonly createRevision: number;
   readonly lease: LeaseId;
-  /** The revision at which the key was created or found, and the one at which it was the oldest. */
+  /**
+   * `entryRevision` is the revision at which the key was created or found. `ownerRevision` is the
+   * revision at which it was seen to be the oldest key, and thus the owner.
+   */
   readonly entryRevision: number;
   readonly ownerRevision: number;
 }
@@ -195,7 +203,8 @@ export interface OwnedKey {
  * Runs the calls of the services Lock and Election.
  *
  * Calls with the same lease share a key. A client may repeat a call at another member while this
- * one is paused, and the calls can reach the log in either order. So each call writes the key.
+ * one is paused, and the calls can reach the log in either order. Each call therefore writes the
+ * key even if it exists, so that the other call can tell that the key is still in use.
  *
  * Invariant: a call that fails never removes a key that another call has returned as the owner.
  */
@@ -209,7 +218,8 @@ export class Recipes {
     return unary(method, this.parts.logger, (request, context, requestBytes) => {
       const cancelled = new AbortController();
       context.onCancel(() => cancelled.abort());
-      // Only calls that wait are refused. The others, such as Unlock, release memory.
+      // Under memory pressure, refuse only calls that wait. The others, such as Unlock, release
+      // memory.
       if (method.blocking && !context.budget.mayGrow) throw new StatusError(TOO_MANY_REQUESTS);
       context.budget.charge(recipeBytes(requestBytes));
       const store = new RecipeStore(this.parts, context, cancelled.signal);
@@ -242,10 +252,10 @@ export class Recipes {
   }
 
   /**
-   * Creates a key in the queue of `name`, and waits until it is the oldest. Removes it if the
+   * Creates a key in the queue of `name`, and waits until it is the oldest. Removes the key if the
    * client has cancelled the call.
    *
-   * @param value null: a key that exists keeps its value
+   * @param value if null, an existing key keeps its value
    * @param lost the error message to use if the key is deleted while the call waits
    */
   async own(
@@ -288,7 +298,7 @@ export class Recipes {
       const put = opPut(key, value ?? '', { lease, ignoreValue: value === null });
       const { succeeded, header } = await store.changeIfCreatedAt(key, createRevision, put);
       if (succeeded) return { entry, modRevision: header.revision };
-      // An earlier call has just removed it.
+      // An earlier call with the same lease has just removed the key, so create it again.
     }
   }
 

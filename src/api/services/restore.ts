@@ -28,7 +28,8 @@ export function restoreService(
   return {
     unary: new Map([
       unary(RestoreService.Restore, logger, propose),
-      // The audit log omits this method, so it must not be able to execute any other step.
+      // Force the step to UPLOAD. The audit log omits this method, so a caller must not be able to
+      // execute any other step through it.
       unary(RestoreService.Upload, logger, (request, call) =>
         propose({ ...request, step: Step.UPLOAD }, call),
       ),

@@ -3,7 +3,7 @@ import { encodeWatchId, eventsSize, FRAGMENT, writeEvents } from '../../kv/wire/
 import type { KeyChange } from '../../member/api.js';
 import type { ResponseEncoder } from './handler.js';
 
-/** The options of a watch for its responses. */
+/** The options of a watch that affect how its responses are encoded. */
 export interface EventStyle {
   readonly watchId: bigint;
   readonly prevKv: boolean;
@@ -12,14 +12,14 @@ export interface EventStyle {
 }
 
 /**
- * The maximum number of responses cached for the same events. Most streams use only the first few
- * watch ids.
+ * The maximum number of responses cached for the same events. Responses differ by watch id, and a
+ * small cache is enough because most streams use only the first few ids.
  */
 const KEPT_RESPONSES = 8;
 
 /**
  * Encodes events as WatchResponses. Streams with equal watches get the same bytes, which are
- * encoded once. This works because the hub calls those watches one after the other with the same
+ * encoded once. This works because `WatchHub` calls those watches one after the other with the same
  * array of events, in one turn of the event loop.
  */
 export class EventResponses {
@@ -38,7 +38,7 @@ export class EventResponses {
   /**
    * Returns one response or its parts. `events` must not change afterwards.
    *
-   * @param isPartial the last response is a fragment too
+   * @param isPartial whether the last response is also marked as a fragment
    */
   encode(
     events: readonly KeyChange[],

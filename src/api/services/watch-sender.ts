@@ -105,7 +105,7 @@ export class WatchSender {
 
   /** Like `sendEvents`, but only checks whether events could be sent. */
   canSend(watch: SentWatch): boolean {
-    // The watches of a closed stream are cancelled in later turns.
+    // A closed stream can still have watches, because they are cancelled in later turns.
     if (this.isClosed) return false;
     const transfer = this.#transfer;
     const canSend =
@@ -140,7 +140,9 @@ export class WatchSender {
     this.#changed.notifyAll();
   }
 
-  /** If there is no room, the stream is blocked until `#onDrain`. */
+  /**
+   * Whether the stream has room for these buffers. If not, the stream is blocked until `#onDrain`.
+   */
   #hasRoomFor(buffers: readonly Buffer[]): boolean {
     const bytes = buffers.reduce((sum, buffer) => sum + buffer.length, 0);
     const hasRoom = this.stream.hasRoom(bytes);
@@ -196,11 +198,12 @@ export class WatchSender {
       parts: transfer.parts,
       isCancelled: () => this.#transfer !== transfer,
       untilRoom: async () => {
-        // A small response is sent without waiting for room. Otherwise it would wait for its own
-        // client and block all the responses behind it.
+        // A small response is sent without waiting for room. Otherwise it would wait until its
+        // client reads, and block the other streams' responses that are queued behind it.
         if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
         while (this.#transfer === transfer) {
-          // A client without room even for an empty response has not read the earlier ones.
+          // If there is no room even for an empty response, the client has not read its earlier
+          // responses. Leave the queue, and join it again later.
           if (!this.#hasRoomFor([])) {
             void this.#changed.wait().then(() => this.context.whole.add(response));
             return false;

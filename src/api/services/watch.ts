@@ -32,7 +32,10 @@ import { WholeResponses } from './whole-responses.js';
 /** etcd's default for `--watch-progress-notify-interval`. */
 export const DEFAULT_PROGRESS_INTERVAL_MS = 10 * 60 * 1000;
 
-/** The interval of each stream is up to a tenth longer, so that they do not all send at once. */
+/**
+ * Each stream's progress interval is longer by up to a tenth, so that the streams do not all send
+ * their notifications at once.
+ */
 const JITTER_DIVISOR = 10;
 
 export interface WatchServiceOptions {
@@ -96,7 +99,7 @@ export class WatchStream implements StreamListener {
    */
   readonly #unchecked = new Set<Subscription>();
   #checkedRevision = 0;
-  /** The number of watches without the compacted ones. */
+  /** The number of watches, not counting those that a compaction has ended. */
   #activeCount = 0;
   #nextId = 0n;
   #stopProgress: (() => void) | null = null;
@@ -242,9 +245,9 @@ export class WatchStream implements StreamListener {
   }
 
   /**
-   * Answers only if all watches have received all events, as in etcd. It avoids checking every
-   * watch each time, because a few kilobytes of requests on a stream with many watches would
-   * otherwise block the member for seconds.
+   * Answers a progress request, but only if all watches have received all events, as in etcd.
+   * Watches known to be caught up are not checked again, because a few kilobytes of requests on a
+   * stream with many watches would otherwise block the member for seconds.
    */
   #reportProgress(): void {
     if (this.sender.isBusy || this.#activeCount === 0) return;
@@ -323,7 +326,7 @@ class Subscription implements WatchListener, SentWatch {
     private readonly stream: WatchStream,
     readonly watchId: bigint,
     request: WatchCreateRequest,
-    /** The range that it watches. */
+    /** The watched key range. */
     readonly range: KeyRange,
     /** The user that created the watch. */
     readonly by: Credentials | null,
@@ -333,7 +336,7 @@ class Subscription implements WatchListener, SentWatch {
     this.progressNotify = request.progressNotify;
   }
 
-  /** The memory that it takes. */
+  /** The memory that this watch occupies. */
   get sizeBytes(): number {
     return WATCH_BYTES + this.range.key.length + this.range.rangeEnd.length;
   }

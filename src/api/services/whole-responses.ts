@@ -20,8 +20,8 @@ export interface WholeResponse {
 
 /**
  * Joins the parts of large revisions for watches without `fragment`, which need a revision in one
- * response. Equal watches share the parts, but each response is a copy. So they are built one at a
- * time, and no faster than clients read them.
+ * response. Equal watches share the parts, but each joined response is a separate copy. So the
+ * responses are built one at a time, and no faster than clients read them.
  */
 export class WholeResponses {
   readonly #queue = new Fifo<WholeResponse>();

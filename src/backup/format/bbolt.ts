@@ -74,7 +74,7 @@ interface ByteSource {
 }
 
 function openFile(path: string): ByteSource {
-  // Opening a pipe would wait for its writer.
+  // Reject anything but a regular file, because opening a pipe would block until it has a writer.
   if (!statSync(path).isFile()) {
     throw new SnapshotStreamError('this is not a backup: it is not a regular file');
   }
@@ -148,7 +148,10 @@ export class BboltFile {
     return crc >>> 0;
   }
 
-  /** Reads all bucket names, so that a damaged name does not make another bucket look absent. */
+  /**
+   * Finds the root page of a bucket. It reads all bucket names, even after a match, so that a
+   * damaged name is detected and does not make another bucket look absent.
+   */
   #findRoot(bucket: string, read: PageReader): Page | null {
     let found = null;
     for (const { name, root } of this.#buckets(read)) if (name.toString() === bucket) found = root;
@@ -168,7 +171,10 @@ export class BboltFile {
     }
   }
 
-  /** Begins a walk through the file. In a valid tree, it reaches no page twice. */
+  /**
+   * Begins a walk through the file. The returned reader rejects a page that it has already read,
+   * because a walk through a valid tree reaches no page twice.
+   */
   #walk(): PageReader {
     const { pageBytes, pageCount } = this.#meta;
     /** One bit for each page. */
@@ -298,7 +304,7 @@ function readChildren(page: Page): number[] {
   return children;
 }
 
-/** Views into the page. */
+/** Returns the keys and values of a leaf as views into the page, without copying them. */
 function readPairs(page: Page): Pair[] {
   const { id, bytes } = page;
   let end = 0;
@@ -326,8 +332,8 @@ function damaged(found: string): SnapshotStreamError {
 }
 
 /**
- * A bucket to write. The limits determine the size of the file, so they should be close to the
- * actual values.
+ * A bucket to write. Its `max*` fields determine the size of the file, so they should be close to
+ * the actual values.
  */
 export interface Bucket {
   readonly maxPairs: number;
@@ -383,7 +389,9 @@ export async function* bboltChunks(
   yield encodePage(root, 'buckets', named);
 }
 
-/** Reads the size of a file that bboltChunks writes from its first chunk. */
+/**
+ * Returns the total size of a file that `bboltChunks` writes, given only the file's first chunk.
+ */
 export function readDatabaseSize(firstChunk: Buffer): number {
   const meta = decodeMeta(firstChunk.subarray(PAGE_HEAD_BYTES));
   if (meta === null) throw damaged('it does not begin with a meta page');

@@ -64,8 +64,8 @@ export const ORIGIN_KEY = 'raftkvOrigin';
 const NEWEST_FORMAT = '3.7.0';
 
 /**
- * The log of the new cluster starts after this entry. The positions in the old log have no meaning
- * for it.
+ * The log of the new cluster starts after this entry. The indexes and terms of the old cluster's
+ * log have no meaning in the new one.
  */
 export const FIRST_ENTRY = { index: 1, term: 1 };
 
@@ -139,8 +139,9 @@ export interface Census {
 }
 
 /**
- * Converts a backup to the tables of kv/ports.ts. It can be read once. The state machine trusts its
- * tables, so this class rejects records that break its rules.
+ * Converts a backup to the tables of kv/ports.ts. An instance can be read only once. The state
+ * machine does not validate its tables, so this class rejects records that break the state
+ * machine's rules.
  */
 export class EtcdBackup {
   readonly revision: number;
@@ -156,8 +157,8 @@ export class EtcdBackup {
   readonly #orphans = new StringMap<Revision>();
 
   /**
-   * @param leaseMask if it is not 0, each lease gets a different id, so that no client can renew
-   *   the lease and keep keys alive that it does not know about
+   * @param leaseMask if it is not 0, each lease gets a different id, so that a client that still
+   *   renews the old id does not keep alive restored keys that it does not know about
    */
   constructor(
     private readonly file: BboltFile,
@@ -209,8 +210,8 @@ export class EtcdBackup {
   }
 
   /**
-   * Counts the content. Call it before a restore, because a member whose heap is too small would
-   * abort.
+   * Counts the content of the backup, and estimates the memory that it needs. Call it before a
+   * restore, because a member would crash if the content does not fit into its heap.
    *
    * @param maxMemoryBytes counting stops above this estimate, because counting also needs memory
    *   for the keys
@@ -242,7 +243,7 @@ export class EtcdBackup {
     return { keys, users, isAuthEnabled: this.#isAuthEnabled(), dataBytes, memoryBytes };
   }
 
-  /** Reads all records, as a restore that drops the history does. */
+  /** Reads and checks all records, in the same way as a restore that drops the history. */
   verify(): void {
     runToEnd(this.#records(false));
   }
@@ -281,8 +282,8 @@ export class EtcdBackup {
   }
 
   /**
-   * @param keepsHistory false if the caller marks all revisions as compacted, in which case some
-   *   may be missing
+   * @param keepsHistory false if the caller marks all revisions as compacted, in which case the
+   *   backup's history may have gaps
    */
   *writes(keepsHistory: boolean): Iterable<KvWrite[]> {
     yield* this.#records(keepsHistory);

@@ -39,8 +39,8 @@ export async function completeRestore(store: KvStore, logger: Logger): Promise<o
   if (upload === undefined || upload.finishedMs === 0) return null;
   const state = { ...rest, upload: undefined };
   try {
-    // All records are checked before anything is replaced. The empty writes yield to the event
-    // loop.
+    // All records are checked before anything is replaced. The empty writes serve only to yield to
+    // the event loop.
     const batches = inBatches(openUpload(store, upload).writes(false));
     while (!batches.next().done) await store.write([]);
   } catch (thrown) {
@@ -152,7 +152,8 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
   const highest = Math.max(present.revision, former.revision);
   const value = AuthSettings.encode({
     isEnabled: present.isEnabled || former.isEnabled,
-    // `--initial-root-password-file` must still see that the store has never had users.
+    // Do not raise the initial revision, because `--initial-root-password-file` recognizes by it
+    // that the store has never had users.
     revision: highest === FIRST_AUTH_REVISION ? highest : highest + 1,
   });
   writes.set(toText(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });

@@ -42,8 +42,9 @@ const LEASE_KEY_BYTES = 8;
 const MAX_LEASE_BYTES = 41;
 
 /**
- * The content of a backup file, in the format that reader.ts describes. It names no storage
- * version, because etcd rejects versions above its own, and nothing in the file needs a recent one.
+ * The content of a backup file, in the format that reader.ts describes. The file has no
+ * `storageVersion`, because etcd rejects versions above its own, and nothing in the file needs a
+ * recent version.
  *
  * @param recordBytes KvStateMachine.bytes at the moment of the view
  * @throws DamageError

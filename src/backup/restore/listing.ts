@@ -2,7 +2,10 @@ import type { RestoreOffer } from '../../rpc/generated/raftkv.join.js';
 import { newestOfEach, parseBackupName, scheduledAmong } from '../names.js';
 import { newestAmong } from './offers.js';
 
-/** An offer lists at most this many files whose names do not show how new they are. */
+/**
+ * A restore offer (see offers.ts) lists at most this many files with non-standard names, which do
+ * not show how new the data are.
+ */
 const MAX_FILES = 10;
 
 /** What a member has found in one backup location. */
@@ -15,7 +18,10 @@ export interface Listing {
   readonly superseded: readonly string[];
   /** Whether the location is a single file. */
   readonly isNamed: boolean;
-  /** Why the location has no backup. Empty if the location is merely empty. */
+  /**
+   * The error that explains why the location has no backup. An empty string if the location exists
+   * and just contains no backups.
+   */
   readonly problem: string;
   /** Whether the location could not be read. */
   readonly isUnknown: boolean;

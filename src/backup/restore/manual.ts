@@ -47,9 +47,9 @@ const IGNORED_NAMES = ['lost+found', LOCK_NAME, MEMBER_FILE + PARTIAL];
  * Creates a new member from a backup, and returns its revision. The directories must be missing,
  * empty, or left over from an incomplete restore.
  *
- * A directory can be a mount point, so it is filled in place. Until the restore is complete, the
- * member marker prevents the member from starting. After an error, everything that was written is
- * removed.
+ * A directory can be a mount point, so it is filled in place. Until the restore is complete, a
+ * marker in the file `member.meta` prevents the member from starting. After an error, everything
+ * that was written is removed.
  */
 export async function restoreBackup(restore: Restore): Promise<number> {
   const { dataDir, walDir = null, bumpRevision = 0, onProgress } = restore;
@@ -119,8 +119,8 @@ async function fillOrEmpty(
     try {
       await restoreMember(disk, backup, options);
     } catch (thrown) {
-      // The marker is removed after the member's other files, so that the member cannot start after
-      // a crash during the cleanup.
+      // The marker (MEMBER_FILE) is removed after the member's other files, so that the member
+      // cannot start after a crash during the cleanup.
       for (const name of [kvDatabase(0), ...RAFT_DATABASES, CHECKPOINT_FILE, MEMBER_FILE]) {
         await removeDurably(disk.describeLocation(name));
       }

@@ -4,9 +4,9 @@ import { lastBackups, lastSegment, parseBackupName, scheduledAmong } from '../na
 import type { ClusterMember } from './new-member.js';
 
 /*
- * Members without data may see different backups, or none, so each member reports the backups that
- * it could restore. Only one member that has the chosen backup restores it, and the others receive
- * the data from that member (docs/design/backups.md).
+ * Members without data may see different backups, or none, so each member sends the others an
+ * offer, which lists the backups that it could restore. Only one member that has the chosen backup
+ * restores it, and the others receive the data from that member (docs/design/backups.md).
  */
 
 /** A message names at most this many backups. */
@@ -64,7 +64,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const offers = all.filter((offer) => rank(offer) === highestRank);
   const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
-  // A source that cannot be read may have a newer backup, but a missing path cannot.
+  // Wait for a location that cannot be read, because it may have a newer backup. A missing path has
+  // no backups, so it is an obstacle only if no backup was found elsewhere.
   const obstacles = offers.filter(
     ({ problem, isUnknown }) => problem && (isUnknown || newest.length === 0),
   );
@@ -114,7 +115,10 @@ function eachNameOnce(locations: readonly string[]): string[] {
   return [...groupBy(locations, lastSegment).values()].flatMap((copies) => copies.slice(0, 1));
 }
 
-/** The timelines that a cluster follows after this restore, its parent first. */
+/**
+ * Returns the timelines that precede the cluster's new timeline after this restore, the parent
+ * timeline first.
+ */
 export function restoredFrom(location: string, passedOver: readonly string[] = []): bigint[] {
   const names = [location, ...passedOver].flatMap((one) => parseBackupName(one) ?? []);
   const ids = [

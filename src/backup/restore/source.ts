@@ -199,7 +199,10 @@ function unknown(problem: string): Listing {
   return { ...NOTHING, problem, isUnknown: true };
 }
 
-/** A folder that is missing may be on a volume that is not mounted. */
+/**
+ * The listing for a location that does not exist. It counts as a problem, not as empty, because a
+ * missing folder may be on a volume that is not mounted.
+ */
 function missing(location: string): Listing {
   const remedy = parseS3Url(location)
     ? 'end the URL with a slash if it is a prefix'

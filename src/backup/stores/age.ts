@@ -37,8 +37,9 @@ export async function readBackupKeys(path: string) {
      */
     async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
       /**
-       * Collects the errors that do not mean that the backup is damaged. The library has no error
-       * classes, so its own errors cannot be recognized by type.
+       * Collects the errors that do not mean that the backup is damaged. They are tracked here
+       * because the age library has no error classes by which its own errors could be told apart
+       * from them.
        */
       const failures: Error[] = [];
       const fail = (error: Error): never => {

@@ -28,8 +28,8 @@ const MAX_PROBLEM_LENGTH = 400;
 const NOT_A_FILE_NAME = /[/\\]|^\.{0,2}$/;
 
 /**
- * Stores are opened often. They share one client, because the client caches the credentials of a
- * role.
+ * All stores share one S3 client. Stores are opened often, and a new client would have to fetch the
+ * credentials of an IAM role again.
  */
 const clients = new WeakMap<NodeJS.ProcessEnv, S3>();
 
@@ -60,8 +60,8 @@ class BucketError extends RaftkvError {
 type Request<Result> = (options: { abortSignal: AbortSignal }) => Promise<Result>;
 
 /**
- * Files in a bucket of an S3-compatible store. The store verifies the SHA-256 of each request.
- * Methods throw BucketError, or the reason of the signal.
+ * Files in a bucket of an S3-compatible store. The S3 server verifies the SHA-256 of each request.
+ * Methods throw BucketError, or the abort reason of the signal.
  */
 export class BackupBucket implements FileStore {
   readonly isLocal = false;
@@ -135,14 +135,15 @@ export class BackupBucket implements FileStore {
     try {
       await this.#send(name, (options) => this.#s3.deleteObject(this.#object(name), options));
     } catch (thrown) {
-      // Amazon reports success for a missing object, but some other stores do not.
+      // Ignore a 404. Amazon reports success for deleting a missing object, but some other stores
+      // do not.
       if (!(thrown instanceof BucketError && thrown.status === 404)) throw thrown;
     }
   }
 
   /**
-   * A download whose length differs from the size in the listing has failed, regardless of its HTTP
-   * status.
+   * Downloads a file. If its length differs from the size in the listing, the download counts as
+   * failed, regardless of its HTTP status.
    */
   async read({ name, sizeBytes }: ListedFile, reader: FileReader): Promise<void> {
     const wrongLength = (bytes: number) =>
@@ -223,7 +224,8 @@ export class BackupBucket implements FileStore {
     const abortSignal = ending.signal;
     const forget = onAbort(signal, () => ending.abort());
     try {
-      // The SDK ignores the signal while it looks for credentials.
+      // Load the credentials first, in a wait that can be aborted, because the SDK ignores the
+      // signal while it looks for them.
       await new Promise((resolve, reject) => {
         onAbort(abortSignal, reject);
         this.#s3.config.credentials().then(resolve, (thrown: unknown) => {

@@ -32,7 +32,7 @@ export class BackupFolder implements FileStore {
     if (names === null) return null;
     const files: StoredFile[] = [];
     for (const name of names) {
-      // Another member may just have removed it.
+      // Another member may have removed the file since the folder was read.
       const found = await stat(this.describeLocation(name)).catch(nullIfMissing);
       if (found?.isFile()) files.push({ name, modifiedTime: found.mtimeMs, sizeBytes: found.size });
     }

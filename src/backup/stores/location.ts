@@ -14,8 +14,8 @@ import type { BackupStore, FileStore, ListedFile } from './store.js';
 const AGE_MAGIC = Buffer.from('age-encryption.org/');
 
 /**
- * Opens a folder, or a prefix in a bucket, which is configured by the AWS environment variables,
- * and adds encryption and verification. Opening sends no request. The code for S3 and for
+ * Opens a folder, or a prefix in a bucket, and adds encryption and verification. Access to a bucket
+ * is configured by the AWS environment variables. Opening sends no request. The code for S3 and for
  * encryption is loaded only when it is used.
  *
  * @param location a path, or an `s3://` URL that ends with a slash
@@ -113,9 +113,10 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
         'to use it anyway, give it a plain name such as backup.db',
     );
   }
-  // `timelinesBefore` also puts rival timelines into a name, and the content does not record them.
-  // Rejecting such a name does no harm, because a restore waits anyway while those timelines have
-  // backups.
+  // Reject a name that claims to follow a timeline which the content does not record, if that
+  // timeline still has backups. Such a name can be genuine, because `timelinesBefore` also puts
+  // rival timelines into names. Rejecting it does no harm, because a restore waits anyway while
+  // those timelines have backups.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

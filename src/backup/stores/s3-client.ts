@@ -38,8 +38,9 @@ interface SdkRequest {
 }
 
 /**
- * Creates a client of the AWS SDK from the environment. The SDK finds the credentials unless the
- * variables contain keys. Error messages never show the value of a variable.
+ * Creates a client of the AWS SDK from the environment. If the environment variables contain no
+ * access keys, the SDK looks for credentials itself. Error messages never show the value of a
+ * variable.
  *
  * @throws ConfigError
  */
@@ -99,8 +100,8 @@ function loadSdk(): typeof Sdk {
 }
 
 /**
- * Reads the access keys from the environment. The SDK would keep a trailing newline in a secret,
- * and would ignore a key pair of which only one half is set.
+ * Reads the access keys from the environment. This is not left to the SDK, which would keep a
+ * trailing newline in a secret, and would ignore a key pair of which only one half is set.
  */
 function readKeys() {
   const accessKeyId = readVariable('AWS_ACCESS_KEY_ID');
@@ -143,9 +144,9 @@ function describeCause(thrown: unknown): string {
 }
 
 /**
- * Buckets with Object Lock require a checksum, and MD5 is the only one that all stores support. The
- * SDK does not send it. The SHA-256 for the signature is also computed here, because the SDK would
- * block the member while computing it.
+ * Adds the MD5 of the body, which the SDK does not send. Buckets with Object Lock require a
+ * checksum, and MD5 is the only one that all stores support. The SHA-256 for the signature is also
+ * computed here, because the SDK would block the member while computing it.
  */
 async function addChecksums({ body, headers }: SdkRequest): Promise<void> {
   if (body === undefined) return;

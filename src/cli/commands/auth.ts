@@ -22,7 +22,8 @@ export const accessCommands: readonly Command[] = [
     examples: ['raftkv user add root && raftkv auth enable', 'raftkv --user root get a'],
     method: AuthService.AuthEnable,
     async request(_, client) {
-      // If the user does not exist, AuthEnable reports it.
+      // Ignore errors here. If the user root does not exist, the AuthEnable call below reports
+      // that.
       const { roles } = await client
         .call(AuthService.UserGet, { name: ROOT })
         .catch(() => ({ roles: [ROOT] }));
@@ -202,7 +203,7 @@ export const accessCommands: readonly Command[] = [
   }),
 ];
 
-/** A permission cannot have an empty key. */
+/** The key range of a permission. An empty key, which is not allowed there, becomes a zero byte. */
 function permittedRange(flags: Values<typeof rangeFlags>, args: readonly string[]) {
   const { key, rangeEnd } = rangeFields(flags, args);
   return { key: key || '\0', rangeEnd };

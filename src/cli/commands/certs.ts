@@ -33,8 +33,8 @@ const days = parsed(
 );
 
 /**
- * The name is used as a folder name and as a common name, which has at most 64 characters (RFC
- * 5280).
+ * Checks the name of a certificate's owner. It is used as a folder name and as the certificate's
+ * common name, which has at most 64 characters (RFC 5280).
  */
 function checkName(name: string): string {
   if (/^\w[\w.@-]{0,63}$/.test(name) && !/^ca\.(crt|key)$/.test(name)) return name;

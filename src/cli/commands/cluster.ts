@@ -271,15 +271,16 @@ const HASH: Columns<HashKVResponse> = {
   'HASH REVISION': ({ hashRevision }) => hashRevision,
 };
 
-/** Returns a function that returns the time since this call, as Go prints it. */
+/** Starts a stopwatch. The returned function reports the elapsed time in Go's duration format. */
 function stopwatch(): () => string {
   const started = performance.now();
   return () => formatGoDuration(performance.now() - started);
 }
 
 /**
- * Checks a member with a linearizable read, as etcdctl does. "Permission denied" also proves a
- * quorum. A member of a cluster with alarms is not healthy.
+ * Checks a member with a linearizable read, as etcdctl does. A "permission denied" error counts as
+ * success, because it also proves that there is a quorum. A member of a cluster with alarms is not
+ * healthy.
  */
 export async function checkHealth(globals: Globals, endpoint: string) {
   const took = stopwatch();
@@ -462,7 +463,10 @@ const maintenanceCommands: readonly Command[] = [
   }),
 ];
 
-/** Asks the endpoints in order, so that a member that hangs delays only the ones after it. */
+/**
+ * Asks the endpoints one by one until it finds the leader. A member that hangs therefore causes a
+ * delay only if it is listed before the leader.
+ */
 async function findLeader(globals: Globals) {
   for (const endpoint of globals.endpoints) {
     const { answers, failures } = await askForStatus(globals, [endpoint]);

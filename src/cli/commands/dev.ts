@@ -84,7 +84,8 @@ async function prepare(
   // The backup is verified before any data is deleted.
   if (backup !== '') {
     await inspectBackup(backup).catch(async (thrown: unknown) => {
-      // If the file cannot be read, `thrown` says why.
+      // Check whether the file is encrypted. Ignore a read error here, because `thrown` already
+      // explains it.
       const start = await readText(fs.createReadStream(backup, { end: 63 })).catch(() => '');
       if (!start.startsWith('age-encryption.org/')) throw thrown;
       throw commandError(

@@ -120,7 +120,7 @@ const get = defineCommand({
         '--count-only needs -w json or -w fields, and --print-value-only needs -w simple',
       );
     }
-    // A range of any size is printed while it is read in parts, all at the same revision.
+    // Read and print the range in parts, all at the same revision, so that it can have any size.
     const isPaged =
       globals.format === 'simple' && range.sortOrder === SortOrder.NONE && !range.limit;
     let part = isPaged ? { ...range, limit: FIRST_PAGE_KEYS } : range;
@@ -206,7 +206,7 @@ const put = request({
     if (message.lease !== 0n || message.ignoreLease) {
       throw badArguments('--ttl cannot be combined with --lease or --ignore-lease');
     }
-    // If the put fails, the lease has no keys and expires.
+    // If the put fails, the new lease needs no cleanup, because it has no keys and simply expires.
     const { ID: lease } = await client.call(LeaseService.LeaseGrant, { TTL: call.flags.ttl });
     return { ...message, lease };
   },

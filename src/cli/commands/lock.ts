@@ -17,8 +17,9 @@ import { interruption, startProgram, waitForExit } from '../processes.js';
 import { keyLines } from './keys.js';
 
 /**
- * The fraction of the TTL that the command gets to exit. A lock is considered at risk when a tenth
- * of its TTL remains, and the command must be gone before the TTL runs out.
+ * The time that the user's command is given to exit, as a fraction of the TTL. It is less than a
+ * tenth, because the command is told to stop when a tenth of the TTL remains, and must be gone
+ * before the TTL runs out.
  */
 const GRACE_PART = 0.08;
 
@@ -26,8 +27,8 @@ const anyAbort = (...signals: AbortSignal[]): Promise<void> =>
   new Promise((resolve) => void onAbort(AbortSignal.any(signals), resolve));
 
 /**
- * Runs `work` with a coordinator, and closes it. This also releases its locks. Returns undefined if
- * `interrupted` has ended the work.
+ * Runs `work` with a coordinator, and then closes the coordinator, which releases its locks.
+ * Returns undefined if `interrupted` has ended the work.
  */
 async function withCoordinator<T>(
   globals: Globals,
@@ -36,7 +37,7 @@ async function withCoordinator<T>(
 ): Promise<T | undefined> {
   const coordinate = async (client: ClusterClient) => {
     const { createCoordinator } = await import('../../coordination/coordinator.js');
-    // The commands report a lost lease themselves.
+    // The coordinator logs nothing, because the commands report a lost lease themselves.
     const options = { defaultTimeoutMs: globals.commandTimeoutMs, logger: silentLogger };
     const coordinator = createCoordinator({ client, ...options });
     return work(coordinator, client).finally(() => coordinator.close());
@@ -86,7 +87,8 @@ export const lock = defineCommand({
     const ttlMs = flags.ttl * 1000;
     let program: ChildProcess | undefined;
     const interrupted = interruption((signal) => {
-      // A terminal sends SIGINT to the command too. On Windows, all signals come from the terminal.
+      // Forward the signal unless it came from the terminal, which has already sent it to the
+      // user's command too. On Windows, all signals come from the terminal.
       const isFromTerminal = IS_WINDOWS || (signal === 'SIGINT' && [0, 1, 2].some(isatty));
       if (!isFromTerminal) program?.kill(signal);
     });
@@ -147,8 +149,8 @@ export const holder = defineCommand({
 });
 
 /**
- * Replaces control characters. The holder chooses its own host name, which must not be able to
- * control the terminal.
+ * Replaces control characters. The holder of a lock chooses its own host name, and must not be able
+ * to send escape sequences to our terminal with it.
  */
 function printable(text: string): string {
   return text.replace(/\p{Cc}/gu, '?');

@@ -74,8 +74,8 @@ export function planReplacement(
 }
 
 /**
- * The ID of the failed member, or 0 if an interrupted run has already removed it. In that case its
- * name is unknown or belongs to the new member.
+ * The ID of the failed member, or 0 if an interrupted run has already removed it. In that case the
+ * given name matches either no member or the new member.
  * @throws Failure
  */
 export function findFailed(
@@ -162,7 +162,8 @@ export const replaceMember = defineCommand({
           (await client.call(ClusterService.MemberAdd, { peerURLs, isLearner: true })).member;
         const ID = joined?.id ?? (await until('the new member was not added', add)).ID;
         if (steps.includes('start')) {
-          // The member that answers may not have applied the addition yet.
+          // Use a linearizable read, because the member that answers may not have applied the
+          // addition yet.
           const list = async () =>
             (await client.call(ClusterService.MemberList, { linearizable: true })).members;
           const environment = joiningSettings(name, { ID, peerURLs }, await list());

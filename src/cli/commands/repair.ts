@@ -33,7 +33,10 @@ export const repair = defineCommand({
   },
 });
 
-/** Returns the endpoint of the member with the most data, or another one if it does not respond. */
+/**
+ * Returns the endpoint of the member with the most data. If that member does not respond, returns
+ * the endpoint of a member that does.
+ */
 async function bestEndpoint(globals: Globals, login: RepairLogin): Promise<string> {
   const ask = (endpoint: string) =>
     withClient(onlyAt(globals, endpoint), (client) => planRepair(client, login));

@@ -85,7 +85,8 @@ export async function cancelRunning(client: Client): Promise<void> {
   for (const id of ids) {
     await client.call(RestoreService.Restore, { step: Step.CANCEL, id });
     try {
-      // A completed restore accepts and ignores each step. A cancelled one refuses it.
+      // Send an empty upload to find out whether the cancellation came in time. A cancelled restore
+      // refuses further steps, whereas a completed one accepts and ignores them.
       await client.call(RestoreService.Upload, { id });
     } catch (thrown) {
       if (isRefusal(thrown)) continue;

@@ -76,10 +76,10 @@ export const save = defineCommand({
 });
 
 /**
- * Returns the path or URL of the backup.
+ * Saves a backup at `location`, and returns its path or URL.
  *
- * @param nameFor names it, if `location` is a folder or prefix
- * @param saveTo writes it to a file, without encryption
+ * @param nameFor returns the name of the backup, if `location` is a folder or prefix
+ * @param saveTo writes the backup to a file, without encryption
  */
 export async function saveAt(
   location: string,
@@ -117,7 +117,7 @@ export async function saveAt(
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {
-    // etcd does not have this service.
+    // Skip the check if the call is not supported, as on etcd, which does not have this service.
     if (thrown instanceof ClientError && thrown.code !== 'CLIENT_UNREACHABLE') return null;
     throw thrown;
   });
@@ -215,7 +215,7 @@ function receive(
 async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
   if (globals.endpoints.length === 1) return globals;
   const { answers, failures } = await askForStatus(globals, globals.endpoints, options);
-  // A learner that was added by hand sends no snapshot.
+  // Voters come first, because a learner that was added by hand refuses to send a snapshot.
   const [latest] = answers.toSorted(
     ({ answer: a }, { answer: b }) =>
       Number(a.isLearner) - Number(b.isLearner) ||

@@ -81,7 +81,7 @@ const status = defineCommand({
   },
 });
 
-/** Any of these makes `snapshot restore` create a data directory. */
+/** If any of these flags is given, `snapshot restore` creates a data directory. */
 const directoryFlags = {
   'data-dir': value('path to the data directory to create; default with --name: <name>.raftkv'),
   'wal-dir': value('path to a separate directory for the Raft log; default: in --data-dir'),

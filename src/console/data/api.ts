@@ -83,7 +83,7 @@ async function send(path: string, request: object, signal: AbortSignal | null): 
 
 function parseFailure(text: string): Failure {
   try {
-    // A stream has its failure in the field `error`.
+    // A streaming method reports its failure in the field `error`.
     const body = JSON.parse(text) as Failure & { readonly error?: Failure | string };
     return typeof body.error === 'object' ? body.error : body;
   } catch {

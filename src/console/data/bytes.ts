@@ -35,7 +35,7 @@ export function decodeText(bytes: Bytes): string | null {
 
 /** Control characters, line separators and the backslash. */
 const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\\]/gu;
-/** All bytes except printable ASCII, and the backslash. */
+/** Matches the backslash, and every byte that is not printable ASCII. */
 const NOT_ASCII = /[^ -[\]-~]/g;
 
 /**
@@ -78,7 +78,7 @@ export function shorten(text: string, maxLength: number): string {
   return text.length > maxLength ? `${text.slice(0, maxLength)} …` : text;
 }
 
-/** As `range_end`, selects all keys from `key` on. */
+/** Passing this value as `range_end` selects all keys from `key` on. */
 export const ALL_FOLLOWING: Bytes = '\0';
 
 /** The `range_end` for all keys that begin with `prefix`. */

@@ -6,7 +6,7 @@ import { call, sleep, UnreachableError } from './api.js';
  * that are zero or empty are missing.
  */
 
-/** `DescribedMember`. */
+/** The JSON form of the message `DescribedMember`. */
 export interface Member {
   readonly id: string;
   readonly name?: string;
@@ -51,7 +51,7 @@ export interface Finding {
 }
 
 interface Verdict {
-  /** Whether the cluster can commit. Otherwise it can change nothing. */
+  /** Whether the cluster can commit writes. If it cannot, no change is possible. */
   readonly serves?: boolean;
   readonly summary: Finding;
   readonly findings?: readonly Finding[];
@@ -61,7 +61,10 @@ interface MembersResponse {
   /** The member that serves this page. */
   readonly responding_member_id: string;
   readonly members?: readonly Member[];
-  /** Missing if a load balancer chose a member that runs 0.3.0. */
+  /**
+   * Missing if the request reached a member that runs 0.3.0, which can happen behind a load
+   * balancer.
+   */
   readonly verdict?: Verdict;
 }
 
@@ -90,18 +93,18 @@ const UNKNOWN: Finding = {
 
 export const verdict = computed<Verdict>(() => cluster.value?.verdict ?? { summary: UNKNOWN });
 
-/** The class for the color of a finding. */
+/** Returns the CSS class that gives a finding its color. */
 export function colorFor({ severity }: Finding): string {
   return { ok: 'good', warning: 'warning', error: 'warning' }[severity] ?? 'bad';
 }
 
-/** The code in words, such as `No majority`. */
+/** Turns the code of a finding into a title, such as `No majority`. */
 export function titleFor({ code }: Finding): string {
   return code.charAt(0) + code.slice(1).toLowerCase().replaceAll('_', ' ');
 }
 
 const REFRESH_MS = 2_000;
-/** A member that needs longer than this counts as unreachable. */
+/** A member that takes longer than this to respond counts as unreachable. */
 const TIMEOUT_MS = 8_000;
 
 /** Keeps `cluster` up to date, and yields after each response. */
@@ -119,7 +122,10 @@ export async function* followCluster(signal: AbortSignal): AsyncGenerator<void> 
   }
 }
 
-/** Drops the verdict and the status of the serving member, because they are out of date. */
+/**
+ * Called when the member that serves this page is unreachable. Drops its status and the verdict on
+ * the cluster, because both are out of date.
+ */
 function forgetServingMember(): void {
   if (!serving.value) return;
   const { id } = serving.value;

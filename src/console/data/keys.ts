@@ -8,7 +8,7 @@ export interface KeyEntry {
   readonly createRevision: number;
   readonly modRevision: number;
   readonly version: number;
-  /** Decimal; `0`: no lease. */
+  /** The lease ID in decimal, or `0` if the key has no lease. */
   readonly lease: string;
 }
 
@@ -129,12 +129,12 @@ interface RawWatch {
   readonly events?: readonly { readonly type?: string; readonly kv: RawEntry }[];
 }
 
-/** The changes after the requested revision are no longer known. */
+/** Thrown if changes after the requested revision have been compacted. */
 export class CompactedError extends Error {}
 
 /**
- * Yields the changes of each response of the member. Throws when the watch ends, for example after
- * a compaction.
+ * Watches a range, and yields the changes in each watch response as one batch. Throws when the
+ * watch ends, for example after a compaction.
  *
  * @param end empty to watch only `key`
  */
@@ -169,7 +169,8 @@ export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerato
 }
 
 /**
- * How long to wait for the history of a deleted key, where we cannot tell which event is the last.
+ * How long to collect the history of a deleted key. Its last revision is unknown, so we cannot tell
+ * when the watch has delivered all events.
  */
 const LAST_EVENT_MS = 1_000;
 

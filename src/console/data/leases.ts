@@ -5,7 +5,7 @@ import { hexId } from './format.js';
 import { type KeyEntry, readKey } from './keys.js';
 
 export interface LeaseDetails {
-  /** Decimal, as the JSON API has it. */
+  /** The lease ID in decimal, as the JSON API returns it. */
   readonly id: string;
   readonly remainingSeconds: number;
   readonly grantedSeconds: number;
@@ -22,7 +22,7 @@ export async function readLeaseIds(signal: AbortSignal): Promise<readonly string
   return leases.map(({ ID }) => ID).sort();
 }
 
-/** Null if it has expired. */
+/** Returns null if the lease has expired. */
 export async function readLease(id: string, signal: AbortSignal): Promise<LeaseDetails | null> {
   const {
     TTL = '0',
@@ -61,7 +61,7 @@ interface LeasedKey {
   readonly lease: LeaseDetails;
 }
 
-/** A client that holds a lock or leads, or waits for it. */
+/** A client that holds or waits for a lock, or that leads or campaigns in an election. */
 export interface Participant extends LeasedKey {
   /** The name of a lock or an election, or the key of `once`. */
   readonly name: Bytes;
@@ -139,30 +139,34 @@ function findLabelKey(one: LeasedKey): Bytes | undefined {
   return one.lease.keys.includes(key) ? key : undefined;
 }
 
-/** Whether the key is a label, or belongs to a job or an assignment. */
+/** Whether the key holds a `Label`, or is an internal key of a job or an assignment. */
 function isBookkeeping({ key, lease }: LeasedKey): boolean {
   return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/');
 }
 
-/** The value of such a key is its label. */
+/** Whether the key marks a running job. Such a key holds its `Label` in its own value. */
 function isJobRun({ key }: LeasedKey): boolean {
   return key.includes('/@raftkv/job/active/runs/');
 }
 
-/** The claim of `once` is a key with a label, and its lease has no other keys. */
+/**
+ * Whether the key stands for a job run, a place in a lock or an election, or a claim of `once`. A
+ * claim is recognised by its lease, which has only two keys: the claim and its label.
+ */
 function isParticipant(one: LeasedKey): boolean {
   if (isJobRun(one)) return true;
   if (isBookkeeping(one)) return false;
   return isQueued(one) || (one.lease.keys.length === 2 && findLabelKey(one) !== undefined);
 }
 
-/** Null if it has left meanwhile. */
+/** Returns null if the participant's key has been deleted in the meantime. */
 async function readParticipant(one: LeasedKey, signal: AbortSignal): Promise<Participant | null> {
   const labelKey = isJobRun(one) ? one.key : findLabelKey(one);
   const { entry } = await readKey(one.key, signal);
   if (!entry) return null;
   const label = labelKey === undefined ? null : (await readKey(labelKey, signal)).entry;
-  // The lock `x/read` and the read-write lock `x` can be distinguished by their values.
+  // The key of a lock has an empty value, or a marker that distinguishes the lock `x/read` from the
+  // read-write lock `x`. Any other value belongs to an election.
   const isLock = entry.value === '' || entry.value.startsWith('@raftkv/');
   const queueKind = isLock ? 'lock' : 'election';
   const kind = isQueued(one) ? queueKind : 'once';

@@ -17,7 +17,7 @@ const DURATIONS = 'etcd_server_request_duration_seconds';
 const INTERVAL_MS = 2_000;
 const MAX_SAMPLES = 300;
 
-/** The newest last. They are kept while the user looks at other pages. */
+/** The samples, oldest first. They are kept while the user looks at other pages. */
 let samples: readonly Sample[] = [];
 
 /** Reads the metrics repeatedly, and yields all samples after each new one. */

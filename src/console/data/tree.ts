@@ -6,8 +6,8 @@ import { type KeyEvent, readRange } from './keys.js';
 /** Keys per request. */
 const PAGE = 200;
 /**
- * The minimum number of children to load at a time. A child that contains many keys needs its own
- * request.
+ * The minimum number of children to load at a time. It is small because each subfolder with many
+ * keys costs a request of its own.
  */
 const MIN_CHILDREN = 40;
 /** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
@@ -15,8 +15,8 @@ const MAX_DEPTH = 32;
 const UPDATE_DELAY_MS = 100;
 
 /**
- * All keys with a prefix that ends with the separator. Its children are loaded when the folder is
- * opened, a page at a time.
+ * A folder holds all keys with a prefix that ends with the separator. Its children are loaded a
+ * page at a time when it is opened.
  */
 export class Folder {
   /** Sorted by path. */
@@ -73,7 +73,7 @@ export class KeyTree {
   indexOf({ path, parent }: Row): number {
     const rows = this.rows.peek();
     const at = search(rows, path);
-    // A key that equals the prefix of its folder follows the row of that folder.
+    // A key that equals its folder's prefix has the same path as the folder, and is the next row.
     if (parent.isOpen && rows[at]?.folder === parent) return at + 1;
     const before = rows[at - 1]?.folder;
     if (before && !before.isOpen && path.startsWith(before.prefix)) return at - 1;
@@ -165,7 +165,7 @@ export class KeyTree {
     }
     this.#change(events);
     for (const { entry } of events) this.revision = Math.max(this.revision, entry.modRevision);
-    // Listing the rows of a large tree takes milliseconds, so changes are collected first.
+    // Rebuilding the rows of a large tree takes milliseconds, so do it once for several changes.
     if (this.#isUpdateDue || !events.some(({ isDelete, entry }) => isDelete || entry.version === 1)) return;
     this.#isUpdateDue = true;
     setTimeout(() => {
@@ -195,13 +195,14 @@ export class KeyTree {
     }
   }
 
-  /** Returns the child that contains `key`, which it adds if it is missing. */
+  /** Returns the child that contains `key`, and adds that child first if it is missing. */
   #add(parent: Folder, key: Bytes): Row {
     const path = this.#pathIn(parent, key);
     const at = search(parent.children, path);
     if (parent.children[at]?.path === path) return parent.children[at];
     const folder = this.#separatorIn(parent, key) < 0 ? undefined : new Folder(path, parent);
-    // Many clients start all keys with the separator. That folder is useless by itself, so open it.
+    // Many clients start all keys with the separator, as in `/app/x`. The tree would then show only
+    // the folder `/`, so open it from the start.
     if (folder && path === this.separator) folder.isOpen = true;
     const row = { path, parent, folder };
     parent.children.splice(at, 0, row);

@@ -6,7 +6,7 @@ type PermissionType = 'READ' | 'WRITE' | 'READWRITE';
 export interface Permission {
   readonly type: PermissionType;
   readonly key: Bytes;
-  /** Empty: only `key`. */
+  /** The end of the range, or empty if the permission covers only `key`. */
   readonly end: Bytes;
 }
 
@@ -62,7 +62,7 @@ function parsePermission({
   return { type: permType, key: atob(key), end: atob(range_end) };
 }
 
-/** For example `/app/*`. */
+/** Describes the range of a permission, for example as `/app/*`. */
 export function describeRange({ key, end }: Permission): string {
   if (end === '') return showKey(key);
   if (end === ALL_FOLLOWING) {

@@ -13,7 +13,7 @@ export type Format = (typeof FORMATS)[number];
 
 /** Larger values are not parsed, so that the page responds at once. */
 const MAX_PARSED = 256 * 1024;
-/** The YAML parser is much slower than the JSON parser. */
+/** YAML has a lower limit, because its parser is much slower than the JSON parser. */
 const MAX_PARSED_YAML = 64 * 1024;
 /**
  * Indentation can make deeply nested JSON arbitrarily large. Above this size it is shown
@@ -23,8 +23,8 @@ const MAX_LAID_OUT = 1024 * 1024;
 const MAX_SUMMARY = 200;
 
 /**
- * Returns null if a text field would change the value. A text field turns all line endings into
- * `\n`, so the value must use only one kind.
+ * Decodes a value for editing, or returns null if a text field would change it. A text field turns
+ * all line endings into `\n`, so they can be restored only if the value uses a single kind.
  */
 function editableText(value: Bytes): string | null {
   const text = decodeText(value);
@@ -37,7 +37,7 @@ function readableText(value: Bytes): string | null {
   return value.includes('\0') ? null : editableText(value);
 }
 
-/** The start of a value, for lists. Takes the same time for any size. */
+/** Returns the start of a value, for lists. The cost does not depend on the size of the value. */
 export function summarize(value: Bytes): string {
   // A character takes up to four bytes. Do not cut inside a character or a line ending.
   const start = value.slice(0, 4 * (MAX_SUMMARY + 2));
@@ -104,8 +104,8 @@ function checkJson(text: string): string {
 }
 
 /**
- * Does not build the document's value, because aliases and nested keys can make it arbitrarily
- * large.
+ * Checks whether the text is a YAML map or list. It does not convert the document to a JavaScript
+ * value, because aliases and nested keys can make that value arbitrarily large.
  */
 function isYaml(text: string): boolean {
   if (text.length > MAX_PARSED_YAML) return false;
@@ -134,10 +134,11 @@ function readYaml(text: string): Bytes {
 const TOKEN = /"(?:[^"\\]|\\.)*"|[^\s{}[\],:"]+|[{}[\],:]/g;
 
 /**
- * Formats valid JSON. JSON.stringify would change large numbers, and the order of numeric keys.
+ * Formats valid JSON. Parsing it and calling JSON.stringify would round large numbers and reorder
+ * numeric keys.
  *
- * @param indent empty: everything on one line without spaces
- * @param maxLength stops as soon as the result is longer
+ * @param indent if empty, everything goes on one line without spaces
+ * @param maxLength formatting stops as soon as the result exceeds this length
  */
 export function layOut(json: string, indent: string, maxLength = Infinity): string {
   let depth = 0;

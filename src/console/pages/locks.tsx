@@ -115,6 +115,7 @@ function describeClient({ key, kind, entry, lease, label }: Participant) {
 
 async function release(seen: KeyEntry): Promise<void> {
   const { entry } = await deleteKey(seen);
-  // The leader of an election may change its value at any time.
+  // If the deletion failed only because the key was modified, try again. The leader of an election
+  // may change its value at any time.
   if (entry?.createRevision === seen.createRevision) await release(entry);
 }

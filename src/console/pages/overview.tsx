@@ -108,7 +108,7 @@ function Notice(finding: Finding) {
   );
 }
 
-/** The role of a voter that is not the current leader. */
+/** The role to show for a voter that is not the current leader, by the Raft role it reports. */
 const ROLES = {
   leader: 'another leader',
   follower: 'follower',

@@ -25,7 +25,8 @@ function followChanges(prefix: Bytes) {
   let revision = 0;
   let isFirst = true;
   return async function* (signal: AbortSignal) {
-    // The first value replaces the events of the previous prefix, even if this one may not be read.
+    // Yield an empty list at once, so that the events of the previous prefix disappear even if the
+    // user is not permitted to read the new prefix.
     if (isFirst) yield events;
     isFirst = false;
     revision ||= (await readRange(prefix, end, { limit: 1, keys_only: true }, signal)).revision;

@@ -3,7 +3,7 @@ import uPlot from 'uplot';
 
 interface Series {
   readonly label: string;
-  /** A custom property of the style sheet. */
+  /** The name of the CSS custom property that holds the color. */
   readonly color: string;
   readonly values: readonly (number | null)[];
 }
@@ -18,13 +18,14 @@ interface ChartProps {
 
 const HEIGHT = 130;
 
-/** A small line chart. The latest values are also text. */
+/** A small line chart. The latest values are also shown as text. */
 export function Chart({ title, unit, times, series }: ChartProps) {
   const ref = useRef<HTMLDivElement>(null);
   const plot = useRef<uPlot | null>(null);
   useEffect(() => {
     const container = ref.current!;
-    // A canvas cannot resolve a custom property to its color in the current theme.
+    // A canvas cannot use CSS custom properties, so let the container resolve them to the colors of
+    // the current theme.
     const color = (name: string): string => {
       container.style.color = `var(${name})`;
       return getComputedStyle(container).color;

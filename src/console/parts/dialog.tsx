@@ -18,8 +18,8 @@ interface DialogContent {
 }
 
 /**
- * The dialog that is open. Pages list it among the inputs of their loads, so that they show at once
- * what a dialog has changed.
+ * The dialog that is open. Pages pass it to their data hooks as a dependency, so that they reload
+ * when a dialog closes and show its changes at once.
  */
 export const openDialog = signal<DialogContent | null>(null);
 
@@ -33,7 +33,8 @@ export function Dialog({ title, children }: DialogContent) {
   useEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
     ref.current?.showModal();
-    // The browser returns the focus only if the dialog is closed before it is removed.
+    // Return the focus to the opener. The browser does this itself only if the dialog is closed
+    // before it is removed from the DOM.
     return () => opener?.focus();
   }, []);
   return (

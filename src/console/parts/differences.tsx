@@ -8,7 +8,10 @@ interface DifferencesProps {
 
 /** Longer texts are not compared. */
 const MAX_COMPARED = 200_000;
-/** The time of a comparison grows with the square of the number of lines that differ. */
+/**
+ * Limits the duration of a comparison, which grows with the square of the number of lines that
+ * differ.
+ */
 const MAX_COMPARISON_MS = 500;
 
 /** The lines that were removed and added between two texts. */

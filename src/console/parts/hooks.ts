@@ -39,7 +39,10 @@ export function useFollowed<Value>(
   return state;
 }
 
-/** Polling waits at least this many times as long as a load took, because loads can be costly. */
+/**
+ * Loads can be costly, so the pause between two polls is at least this many times the duration of
+ * the last load.
+ */
 const IDLE_FACTOR = 4;
 
 /**
@@ -62,7 +65,10 @@ export function useLoaded<Value>(
   }, inputs);
 }
 
-/** The state of work that the user starts. `run` starts it, and records why it has failed. */
+/**
+ * Tracks an action that the user starts. `run` starts the action, and records the reason if it
+ * fails.
+ */
 export function useAction() {
   const [state, setState] = useState<{ readonly isBusy?: true; readonly failure?: string }>({});
   const reset = (): void => setState({});

@@ -22,10 +22,13 @@ function leave(): void {
   setParameters({ key: null });
 }
 
-/** Shows one key. The page is keyed by the path, so that another key gets new state. */
+/**
+ * Shows one key. The parent passes the path as the Preact `key`, so that this component's state is
+ * reset when another key is selected.
+ */
 export function KeyPanel({ path }: { readonly path: Bytes }) {
   const { value: watched, failure } = useFollowed((signal) => followKey(path, signal), []);
-  /** The response to a write may arrive before the watch reports it. */
+  /** The state after the user's last write, which may be known before the watch reports it. */
   const [written, setWritten] = useState<KeyState | null>(null);
   const state = watched && written && written.revision > watched.revision ? written : watched;
   const [view, setView] = useState<'Value' | 'History'>('Value');
@@ -109,13 +112,13 @@ function Remaining({ lease }: { readonly lease: string }) {
 /** A text that is not saved yet. */
 interface Edit {
   readonly text: string;
-  /** What the text is based on. Null: the key did not exist. */
+  /** The version of the key that the user began to edit, or null if the key did not exist. */
   readonly base: KeyEntry | null;
 }
 
 interface EditorProps {
   readonly path: Bytes;
-  /** Null: the key does not exist. */
+  /** Null if the key does not exist. */
   readonly current: KeyEntry | null;
   readonly onWritten: (state: KeyState) => void;
 }
@@ -131,7 +134,7 @@ function Editor({ path, current, onWritten }: EditorProps) {
    * The version that the text is based on. Without edits, changes by other clients appear at once.
    */
   const base = edit ? edit.base : current;
-  /** Null: the format that fits the value. */
+  /** The format that the user has chosen, or null to detect it from the value. */
   const [chosen, setChosen] = useState<Format | null>(null);
   const stored = base?.value ?? '';
   const format = useMemo(() => chosen ?? detectFormat(stored), [chosen, stored]);
@@ -222,7 +225,7 @@ function Editor({ path, current, onWritten }: EditorProps) {
 
 interface ConflictProps {
   readonly mine: string;
-  /** Null: the key was deleted. */
+  /** The value that another client has written, or null if it deleted the key. */
   readonly theirs: string | null;
   readonly onKeepMine: () => void;
   readonly onTakeTheirs: () => void;

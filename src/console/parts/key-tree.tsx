@@ -16,8 +16,8 @@ interface TreeProps {
 }
 
 /**
- * Shows the keys with a prefix as a tree. The page passes a different `key` when the prefix
- * changes.
+ * Shows the keys with a prefix as a tree. When the prefix changes, the page passes a different
+ * Preact `key`, which creates a new tree.
  */
 export function Tree({ prefix, separator }: TreeProps) {
   // Search results are shown as a flat list, because folders would get in the way.
@@ -38,7 +38,7 @@ export function Tree({ prefix, separator }: TreeProps) {
     if (index !== focused) setFocus(rows[index]!);
     scrollTo(list.current!, index);
   };
-  /** A row is a single element, because dozens appear in each frame while the user scrolls. */
+  /** Each row is a single DOM element, to keep it cheap: scrolling draws dozens per frame. */
   const renderRow = (row: Row, index: number) => {
     const { path, parent, folder } = row;
     if (row.isPlaceholder) return <Placeholder key={index} tree={tree} row={row} />;
@@ -115,7 +115,10 @@ function scrollTo(list: HTMLElement, index: number): void {
 function usePosition(tree: KeyTree) {
   const list = useRef<HTMLDivElement | null>(null);
   const focus = useSignal<Row | null>(null);
-  /** The focused row if it is visible, otherwise the first visible one. */
+  /**
+   * The row to keep in place on the screen: the focused row if it is visible, otherwise the first
+   * visible row.
+   */
   const anchor = useRef<{ readonly row: Row; readonly index: number } | null>(null);
   const awaited = useRef<Row | null>(null);
   /** The index of a row, or -1 if it is not in the tree. */
@@ -163,7 +166,7 @@ function usePosition(tree: KeyTree) {
   return { list, focused, setFocus, show, onScroll: updateAnchor };
 }
 
-/** By how many rows a key moves the focus. */
+/** The number of rows by which each keyboard key moves the focus. */
 const STEPS: Readonly<Record<string, number>> = {
   ArrowDown: 1,
   ArrowUp: -1,
@@ -206,7 +209,7 @@ function activate(tree: KeyTree, { path, folder }: Row): void {
 /** Time until children that could not be loaded are requested again. */
 const RETRY_MS = 5_000;
 
-/** Loads more children as soon as it is visible. */
+/** A row that loads more of its folder's children as soon as it becomes visible. */
 function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row }) {
   const { failure } = row.parent;
   const load = () => void tree.loadMore(row.parent);
@@ -265,8 +268,8 @@ function useLiveChanges(tree: KeyTree): boolean {
         tree.apply(events);
       }
     } catch (error) {
-      // After other errors the tree still works, and the header shows if the member is not
-      // responding.
+      // Reload only after a compaction. After other errors the tree is still usable, and the page
+      // header already tells the user if the member is not responding.
       if (error instanceof CompactedError) tree.reload();
       throw error;
     }

@@ -25,7 +25,7 @@ interface Progress {
 
 interface SearchEverywhereProps {
   readonly text: Bytes;
-  /** No key begins with the text, so it is probably part of one. */
+  /** True if no key begins with the text, which then probably occurs in the middle of a key. */
   readonly hasNoPrefixMatch: boolean;
 }
 

@@ -28,18 +28,21 @@ import { callBack, type Claim, createClaim, Participant, supervise, WorkControl 
  *   replicas/<lease id>   the items that the replica lists
  *   items/<item>          the replica owns the item. The create revision is its token
  *
- * Invariant: a replica creates the key of an item only if it does not exist, works only while it
- * has the key, and deletes it only after the work has ended. shares.ts decides which items a
- * replica wants.
+ * Invariant: a replica creates an item's key only if that key does not exist, works on the item
+ * only while it holds the key, and deletes the key only after the work has ended. shares.ts decides
+ * which items a replica wants.
  */
 
 /**
- * The number of items is limited because each round reads all of them, and because the end of a
- * lease deletes all of a replica's keys at once.
+ * The number of items is limited because each round of rebalancing reads all of them, and because
+ * all of a replica's keys are deleted at once when its lease ends.
  */
 const MAX_ITEMS = 20_000;
 const MAX_ITEM_LENGTH = 1_000;
-/** The delay before a round. It batches changes, because each round reads all items. */
+/**
+ * The delay before a round of rebalancing. It lets one round handle several changes, which matters
+ * because each round reads all items.
+ */
 const ROUND_DELAY_MS = 20;
 /** How long a round may start and stop work before it yields, so that the lease can be renewed. */
 const SLICE_MS = 10;
@@ -104,8 +107,8 @@ export class Assignment implements AsyncDisposable {
   }
 
   /**
-   * Replaces the items that this replica lists. An item has an owner as long as any replica lists
-   * it.
+   * Replaces this replica's list of items. An item is assigned to an owner as long as it is on the
+   * list of any replica.
    */
   update(items: Iterable<string>): void {
     this.#runner.items = checkedItems(items);
@@ -133,7 +136,7 @@ function checkedItems(items: Iterable<string>): Item[] {
   return toItems(names);
 }
 
-/** The state of an assignment that outlives its leases. */
+/** Holds the part of an assignment's state that is kept when a lost lease is replaced. */
 class AssignRunner extends Participant {
   /**
    * For each item with running work, a promise that resolves when the work ends. This includes work
@@ -171,9 +174,12 @@ class AssignRunner extends Participant {
   }
 }
 
-/** An item whose key this replica has created. It is lost when the lease or the key is gone. */
+/**
+ * An item whose key this replica has created. The replica loses the item when its lease or that key
+ * is gone.
+ */
 class OwnedItem extends WorkControl {
-  /** `stop` has fired, and the work has ended or was abandoned. */
+  /** True once `stop` has fired and the work has ended or was abandoned. */
   isStopped = false;
 
   constructor(
@@ -227,8 +233,8 @@ class ItemOwner {
   }
 
   /**
-   * Ends when the lease is lost or closed, and does not wait for the work of a lost lease. Rejects
-   * if the cluster refuses the watch.
+   * Runs until the lease is lost or closed. If the lease is lost, it returns without waiting for
+   * the work to end. Rejects if the cluster refuses the watch.
    */
   async run(): Promise<void> {
     const { runner, lease } = this;
@@ -278,9 +284,9 @@ class ItemOwner {
   }
 
   /**
-   * Releases the keys of a lost lease. The lease can still exist after an outage, because a new
-   * leader extends all leases. This waits for the cluster, and releases each item as soon as its
-   * own work has ended.
+   * Releases the keys of a lease that this replica considers lost. After an outage the lease can
+   * still exist on the server, because a new leader extends all leases. This method waits until the
+   * cluster is available, and releases each item as soon as the work on that item has ended.
    */
   async #releaseAfterLoss(operation: Operation): Promise<void> {
     const { id, leaseId } = this.lease;
@@ -315,14 +321,15 @@ class ItemOwner {
     }
   }
 
-  /** Starts and stops work, and returns the writes to send. Each is harmless if it arrives late. */
+  /** Starts and stops work, and returns the writes to send. They do no harm if they arrive late. */
   async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.lease;
     const key = this.#replicaPrefix + id;
     // Shares are computed from the published lists, so that all replicas get the same result.
     const published = this.#keys.get(key);
     const writes = published === encodeList(this.#listed) ? await this.#moveItems() : [];
-    // A replica that leaves lists nothing, so the others take each item as soon as it is free.
+    // A replica that is closing publishes an empty list, so that the other replicas take each of
+    // its items as soon as it is released.
     this.#listed = this.runner.closed.aborted ? [] : this.runner.items;
     const list = encodeList(this.#listed);
     return published === list ? writes : [opPut(key, list, { lease }), ...writes];
@@ -360,7 +367,10 @@ class ItemOwner {
     });
   }
 
-  /** Reports an item key that another program wrote. It may hold data, so it is not replaced. */
+  /**
+   * Reports an item key that another program wrote. Such a key is never overwritten, because it may
+   * hold that program's data.
+   */
   #reportIfForeign({ key, lease, value }: Entry<string>): void {
     if (!key.startsWith(this.#itemPrefix) || (lease !== undefined && isLabel(value))) return;
     const message = `key ${key} was not written by assign, and blocks its item: delete it`;
@@ -368,7 +378,9 @@ class ItemOwner {
     this.runner.onFailure(error, key.slice(this.#itemPrefix.length));
   }
 
-  /** Stops the work for items whose key was deleted, and forgets them once it has stopped. */
+  /**
+   * Stops the work on items whose key was deleted, and forgets each item once its work has ended.
+   */
   #forgetDeleted(): void {
     for (const [item, owned] of this.#owned) {
       if (this.#keys.entry(owned.key)?.createRevision === owned.token) continue;
@@ -408,8 +420,8 @@ class ItemOwner {
   }
 
   /**
-   * Runs the work of an item. It resolves only after the stop signal has fired, so work that
-   * returns keeps its item.
+   * Runs the work of an item. Resolves only after the stop signal has fired, so the replica keeps
+   * the item even if the work returns earlier.
    * @param earlier the work that this process has begun for the item with an earlier lease
    */
   async #work(owned: OwnedItem, earlier: Promise<void> | undefined): Promise<void> {

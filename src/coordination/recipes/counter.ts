@@ -44,18 +44,19 @@ export class Counter {
   }
 
   /**
-   * Adds to the value and returns the sum. Each call takes a read and a write, and the calls of one
+   * Adds to the value and returns the sum. Each call needs a read and a write, and the calls of one
    * coordinator run one at a time. After an error with `maybeApplied`, the amount may have been
    * added.
    *
    * @param amount an integer, which can be negative. Default: 1
    * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer or the
-   *   sum is not a safe integer; `COORDINATION_TIMEOUT` if earlier calls use up `timeoutMs`
+   *   sum is not a safe integer; `COORDINATION_TIMEOUT` if `timeoutMs` passes while this call waits
+   *   for earlier ones
    */
   async add(amount = 1, call: Call = {}): Promise<number> {
     checkCall('add', { amount }, call);
-    // Run additions one at a time. Only one of n concurrent swaps succeeds, so running them
-    // concurrently would take n² requests.
+    // Run additions one at a time. Of n concurrent compare-and-swaps only one succeeds and the
+    // others must retry, so running them concurrently would take n² requests.
     const { additions, prefix } = this.#store.context;
     const id = prefix + this.#key;
     const earlier = additions.get(id);

@@ -87,8 +87,9 @@ export class LeaderTerm {
   }
 
   /**
-   * Fires when the work must stop: when the leadership is lost, before its lease can expire, when
-   * the signal of `lead` fires, and when the coordinator is closed.
+   * Fires when the work must stop. This happens when the leadership is lost, when the signal passed
+   * to `lead` fires, and when the coordinator is closed. If the lease cannot be renewed, it fires
+   * before the lease can expire on the server.
    */
   get signal(): AbortSignal {
     return this.#lock.signal;

@@ -10,13 +10,17 @@ import type { Holder } from '../types.js';
 import type { Operations } from '../values.js';
 
 /*
- * A label says which process holds a lock, a term or a claim, and since when. It is a separate key,
- * `<name>@<lease id>`, because other clients read the values of elections and of `once`. It is not
- * below `<name>/`, where etcd's clients would mistake it for a candidate. It is attached to the
- * holder's lease, and is deleted with it.
+ * A label says which process holds a lock, a leadership or a claim of `once`, and since when. The
+ * label is stored in a separate key, `<name>@<lease id>`, because other clients read the values of
+ * the election and `once` keys themselves. The label's key is not below `<name>/`, where etcd's
+ * clients would mistake it for a candidate. It is attached to the holder's lease, and is deleted
+ * with that lease.
  */
 
-/** How long a call may take after its timeout to look up the holder for its error. */
+/**
+ * When a call times out, it looks up the current holder to name it in the error. This is the
+ * timeout of that lookup.
+ */
 const LOOKUP_TIMEOUT_MS = 1_000;
 
 /** The value of a label. */
@@ -83,7 +87,7 @@ function parseLabel(value: string): Pick<Holder, 'host' | 'pid' | 'since'> {
 }
 
 /**
- * Rethrows an error. If it is a timeout, adds the holder to it, provided that there is a holder and
+ * Rethrows an error. A timeout error is first extended with the current holder, if there is one and
  * the cluster answers in time.
  */
 export async function rethrowWithHolder(

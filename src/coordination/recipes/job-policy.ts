@@ -19,13 +19,13 @@ const DEFAULT_MAX_ATTEMPTS = 5;
 const DEFAULT_BACKOFF_MS = 10_000;
 const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
 const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
-/** A shorter window would skip ticks while the cluster elects a leader. */
+/** The minimum of `catchUpWindowMs`. With less, ticks could be skipped during an election. */
 const MIN_CATCH_UP_WINDOW_MS = 10_000;
 /** Limited because each replica reads the keys of all running ticks after each change. */
 const MAX_CONCURRENCY = 100;
 /**
- * The cursor and the clock readings are written at least this often, so that a changed schedule
- * starts from a recent time.
+ * The job's cursor and the replicas' clock readings are written at least this often, even if no
+ * tick is due. If the schedule is changed, the new one therefore starts from a recent time.
  */
 const CHECKPOINT_MS = 10 * 60_000;
 /** The maximum number of failed ticks that a job keeps. They must fit into one transaction. */
@@ -61,8 +61,8 @@ export interface JobOptions {
    */
   readonly timeoutMs?: number | undefined;
   /**
-   * A tick that could not begin within this time is skipped, in milliseconds. At least 10,000.
-   * Default: 48 hours.
+   * A tick is skipped if it could not begin within this many milliseconds of its scheduled time.
+   * The minimum is 10,000. Default: 48 hours.
    */
   readonly catchUpWindowMs?: number | undefined;
   /**
@@ -114,7 +114,7 @@ export type Policy = Readonly<ReturnType<typeof toPolicy>>;
 
 type Position = Omit<Cursor, 'clusterId'>;
 
-/** One decision, and the cursor after it. */
+/** The next action for a job, and the position of the job's cursor after that action. */
 export type Step = {
   readonly cursor: Position;
   /** Set if the step concerns one tick. */
@@ -123,7 +123,10 @@ export type Step = {
   | { readonly kind: 'checkpoint' }
   | { readonly kind: 'skip'; readonly first: number }
   | { readonly kind: 'begin'; readonly tick: number }
-  /** Without `tick`, it also removes all ticks that have begun. `what` describes `ticks`. */
+  /**
+   * Gives up `ticks`, which `what` describes for the error message. If `tick` is not set, the step
+   * also removes the records of all ticks that have begun.
+   */
   | {
       readonly kind: 'giveUp';
       readonly ticks: number[];
@@ -189,7 +192,10 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
   return latest;
 }
 
-/** Groups the clock readings by host. A restarted replica has two until its old lease expires. */
+/**
+ * Groups the clock readings by host. A restarted replica has two readings until its old lease
+ * expires.
+ */
 export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
   return [...groupBy(clocks.values(), ({ host }) => host).values()];
 }
@@ -210,20 +216,28 @@ function reachedByMost(times: readonly number[]): number {
   return times.toSorted((a, b) => b - a)[Math.floor(times.length / 2)] ?? -Infinity;
 }
 
-/** When this replica must publish its clock again: at each tick, and for each checkpoint. */
+/**
+ * Returns when this replica must publish its next clock reading. A reading is due at each tick, and
+ * at least every CHECKPOINT_MS.
+ */
 export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
   const own = state.clocks.get(self);
   if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
-  // A new job starts at the time of its first readings, so do not replace them yet.
+  // A new job has no cursor yet. Its start time is taken from the first clock readings, so do not
+  // replace them until the cursor exists.
   if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
-  // Throws for a schedule that ignores its argument, whose ticks would never become due.
+  // This call only checks the schedule. It throws if the schedule ignores its argument, because the
+  // ticks of such a schedule would never become due.
   if (tick < Infinity) tickAfter(schedule, tick);
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }
 
-/** Returns the step that gives up all ticks that may have run in history lost by a restore. */
+/**
+ * Returns the step to take after a restore. The restore may have erased the record that some ticks
+ * have run, so the step gives up all ticks that could be affected.
+ */
 export function restoreStep(
   { schedule }: Policy,
   state: JobState,
@@ -241,7 +255,7 @@ export function restoreStep(
 }
 
 /**
- * @param time the agreed time
+ * @param time the time that the clocks of a majority of hosts have reached
  * @param isBackingOff whether a tick must still wait after its last attempt
  * @returns null if there is nothing to do
  */

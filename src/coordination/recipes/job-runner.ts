@@ -47,10 +47,16 @@ import {
   WorkControl,
 } from './work.js';
 
-/** A host that finds itself alone waits this long for others, before it trusts its own clock. */
+/**
+ * If no other host has published a clock reading, a replica waits this long for one before it
+ * trusts its own clock.
+ */
 const ALONE_MS = 3_000;
 const MAX_BACKOFF_MS = 10 * 60_000;
-/** The extra backoff of the replica whose attempt failed, because it may be the cause. */
+/**
+ * The replica on which an attempt failed waits this much longer than the others before it retries,
+ * because the replica itself may have caused the failure.
+ */
 const SAME_REPLICA_BACKOFF_MS = 500;
 /** The wall clock can jump, so a replica reads it at least this often. */
 const MAX_SLEEP_MS = 60_000;
@@ -58,8 +64,9 @@ const MAX_SLEEP_MS = 60_000;
 const LATE_MS = 10_000;
 const LATE_WARNING_INTERVAL_MS = 60_000;
 /**
- * The number of handovers of a tick that do not count as attempts. Without a limit, work that
- * crashes its process would be retried forever if the process calls `close()` when it crashes.
+ * If `close()` interrupts an attempt, the tick is handed over to another replica, and the attempt
+ * does not count. This is the limit on such handovers per tick. Without it, work that crashes its
+ * process would be retried forever if the process calls `close()` when it crashes.
  */
 const MAX_FREE_HANDOVERS = 10;
 
@@ -74,18 +81,24 @@ export interface JobRun extends Claim {
 /** The loop of a replica: reads the keys of the job, and takes the step that the policy chooses. */
 export class JobRunner extends Participant {
   readonly keys: JobKeys;
-  /** Includes attempts that began under earlier leases, until their results are recorded. */
+  /**
+   * This replica's attempts whose results are not recorded yet, including those that began under
+   * earlier leases.
+   */
   readonly #attempts = new Set<Attempt>();
   /** When the backoff of each tick ends, on the monotonic clock. Keyed by its record's revision. */
   #backoffEnds = new Map<number, number>();
-  /** The cursor at the last read. Only a restore moves it back. */
+  /** The cursor as it was last read. A cursor that has moved back since then reveals a restore. */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
-  /** When the wait for other hosts ends. Undefined if there are others. */
+  /**
+   * Until when this replica waits for the clock readings of other hosts. Undefined if another host
+   * has published one.
+   */
   #aloneUntil: number | undefined;
   /**
-   * When this replica saw a restore while it waited for other hosts. Ticks after this time cannot
-   * have run before the restore.
+   * The time at which this replica noticed a restore, if it was the only host then. Ticks that are
+   * scheduled after this time cannot have run before the restore.
    */
   #restoreSeenAt: number | undefined;
   /** Ends the wait of the current round. */
@@ -119,15 +132,17 @@ export class JobRunner extends Participant {
     const { context, keys } = this;
     this.#aloneUntil = undefined;
     this.#restoreSeenAt = undefined;
-    // A reading that this replica no longer renews would hold back the agreed time.
+    // Deletes this replica's clock reading. A reading that is no longer updated would hold back the
+    // time that the hosts agree on.
     const withdrawClock = ({ repeatable }: Operation) =>
       context.client.del(keys.clocks + lease.id, {}, repeatable);
     await this.runWhileLeased(lease, [this.closed], async (operation) => {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // Withdraw the reading only if the schedule is faulty. A refusal by the cluster affects all
-        // hosts, and if they all withdrew, the first one to return would trust its own clock.
+        // Withdraw the clock reading only if the schedule is faulty. If the cluster refuses
+        // requests, all hosts are affected. If they all withdrew their readings, the first host to
+        // recover would find itself alone and trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -136,11 +151,12 @@ export class JobRunner extends Participant {
     await Promise.race([
       Promise.all([...this.#attempts].map((attempt) => attempt.recorded)),
       new Promise<void>((resolve) => onAbort(lease.signal, resolve)),
-      // Limits the wait for a cluster that refuses a result.
+      // If the cluster keeps refusing to record a result, stop waiting one TTL after the work ends.
       this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
     ]);
-    // If the lease was lost, revoke it only after the work has ended, so that other replicas keep
-    // waiting. This replica does not have to wait for that.
+    // If the lease was lost, revoke it only after the work has ended, so that other replicas do not
+    // start the same tick too early. Do that in the background, so that this replica can continue
+    // with a new lease.
     if (lease.signal.aborted) void this.untilEnded().then(() => lease.close());
     else await lease.close();
   }
@@ -160,8 +176,8 @@ export class JobRunner extends Participant {
     const now = process.unixMs();
     const publishInMs = clockDueAt(policy.schedule, state, lease.id, now) - now;
     if (publishInMs <= 0) {
-      // A new job starts at the time of its first readings. They report when `job()` was called,
-      // because a tick can pass before the cluster answers.
+      // A new job starts at the time of its first clock readings. Backdate them to the call of
+      // `job()`, so that a tick is not missed if it becomes due before the cluster answers.
       const ageMs = this.#newSince === undefined ? 0 : Math.ceil(clock.now() - this.#newSince);
       const time = now - ageMs;
       const stamp = JSON.stringify({ time, clusterId: state.clusterId, host: process.host });
@@ -179,7 +195,7 @@ export class JobRunner extends Participant {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
-    // This host's clock dates a restore only if there are no other hosts.
+    // Use this host's own clock for the time of a restore only if there are no other hosts.
     const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
     this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
@@ -347,9 +363,9 @@ export class JobRunner extends Participant {
   }
 
   /**
-   * Writes a step, unless another replica has changed the cursor or the step's tick since `state`.
-   * Closing the job does not interrupt this, because an attempt that was counted must be handed
-   * over.
+   * Writes a step, unless another replica has changed the cursor or the step's tick since `state`
+   * was read. Closing the job does not interrupt the write: it may already have counted an attempt,
+   * which this replica must then hand over to another one.
    *
    * @param witnessKey a key that the transaction reads last. It shows which replica won, even if
    *   the client has repeated the request after a lost response
@@ -374,7 +390,10 @@ export class JobRunner extends Participant {
   }
 }
 
-/** An attempt on this replica. It has already been counted, and its run key exists. */
+/**
+ * An attempt to run a tick on this replica. By the time this object is created, the cluster has
+ * counted the attempt and stored its run key.
+ */
 class Attempt {
   /** Resolves when the work has ended or was abandoned. */
   readonly ended: Promise<Error | null>;
@@ -404,7 +423,7 @@ class Attempt {
     this.#control.lose(leaseLost(`key ${this.#runKey} was deleted`));
   }
 
-  /** Runs the work. Returns its error, or null if it has returned. */
+  /** Runs the work. Returns the error that the work threw, or null if it succeeded. */
   async #work(): Promise<Error | null> {
     const { job, lease, attempt, handovers, token } = this;
     const { context, name, work, closed } = job;
@@ -444,8 +463,8 @@ class Attempt {
     const release = opTxn(ifCreatedAt(this.#runKey, token, opDelete(this.#runKey)));
     await this.#handover;
     if (error === null) {
-      // Record success even if the claim was lost. Otherwise work that blocks the event loop would
-      // run on every replica.
+      // Record success even if the claim was lost. Work that blocks the event loop for too long
+      // always loses its lease, and would otherwise be repeated by one replica after another.
       const failedKey = tickKey(job.keys.failed, this.tick);
       const success = [opDelete(this.#tickKey), opDelete(failedKey), release];
       // Retry while keeping the run key, because giving up would make the tick run again.

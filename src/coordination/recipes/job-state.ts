@@ -25,14 +25,15 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  */
 
 /**
- * The write rate that separates a restore from normal load. A restore raises the revision at twice
- * this rate, and a busy cluster writes at half of it.
+ * If the revision has grown by more than this per millisecond, the cluster must have been restored.
+ * A restore sets the revision as if there had been twice as many writes per millisecond, while a
+ * busy cluster reaches only half as many.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
 /**
- * How much a restore raises the revision on a member whose clock is behind. etcd's documentation
- * suggests the same amount.
+ * The amount by which a restore raises the revision if the member's clock is too far behind to
+ * derive the revision from the time. etcd's documentation suggests the same amount.
  */
 const RESTORE_BUMP = 1_000_000_000;
 
@@ -47,7 +48,7 @@ export interface Reading extends Stamp {
 }
 
 export interface Cursor extends Stamp {
-  /** The last tick that has begun. A schedule may count its intervals from there. */
+  /** The last tick that has begun. Some schedules compute the next tick relative to this one. */
   readonly lastTick: number;
 }
 
@@ -101,8 +102,8 @@ export async function readState(operation: Operation, keys: JobKeys): Promise<Jo
   const cursor = kvs.find((kv) => kv.key.toString() === keys.cursor);
   const clocks = new Map<string, Stored<Reading>>();
   for (const kv of kvs) {
-    // A restore changes lease IDs. Ignore readings whose name no longer matches their lease,
-    // because they do not belong to a live replica.
+    // A restore changes lease IDs. Ignore a clock reading if the lease ID in its key differs from
+    // the key's actual lease, because it does not belong to a live replica.
     const id = formatPaddedId(kv.lease);
     if (kv.key.toString() === keys.clocks + id) clocks.set(id, parse(kv, READING));
   }
@@ -142,8 +143,8 @@ export function deleteAll(prefix: string) {
 
 /**
  * Whether the cluster was restored or repaired after the stamp was written. The etcd API has no
- * field for this. But the cluster then has another ID, or a revision that writes cannot explain
- * (src/kv/timeline.ts).
+ * field for this. But such a cluster has either a different ID, or a revision that has grown faster
+ * than writes could have raised it (see src/kv/timeline.ts).
  */
 export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: number): boolean {
   const ageMs = Math.abs(now - stamp.time) + CLOCK_TOLERANCE_MS;

@@ -101,7 +101,8 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // A schedule that counts from the previous tick never confirms a tick.
+      // Accept recorded ticks without asking the schedule. A schedule that adds an interval to its
+      // argument would fail this check even for a real tick.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +

@@ -28,8 +28,8 @@ export interface QueueStore {
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
   /**
-   * Resolves after a deletion in `range` for which `isLast` returns true, from `startRevision` on.
-   * Also resolves when the start revision was compacted.
+   * Resolves when a key in `range` is deleted at or after `startRevision`, and `isLast` returns
+   * true for that deletion. Also resolves if the start revision was compacted.
    */
   untilDeleted(
     range: KeySelector,
@@ -61,7 +61,7 @@ export function exclusive(name: Bytes): QueueRules {
 export interface QueuedKey {
   readonly key: Buffer;
   readonly createRevision: number;
-  /** The key before this one at `createRevision`, if `enqueue` has read it. */
+  /** The key that preceded this one in the queue when it was created, if `enqueue` has read it. */
   readonly previous?: KeyValue | undefined;
 }
 
@@ -95,7 +95,8 @@ export async function enqueue(
   // waitForOwnership a request.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
-  // The newest key is the new one, as long as `also` comes after this read.
+  // The two newest keys are the key just created and its predecessor, provided that the operations
+  // in `also` run after this read.
   const neighbours = readsPrevious ? readKeys(rule, { sortOrder: 'DESCEND', limit: 2 }) : oldest;
   const { header, succeeded, responses } = await store.txn({
     compare: [isCreatedAt(key, 0)],
@@ -113,8 +114,8 @@ export async function enqueue(
 }
 
 /**
- * Waits until the key owns the lock. Returns the revision at which this was read, or null if the
- * key was deleted meanwhile. With one permit, it waits only for the previous key.
+ * Waits until the key owns the lock. Returns a revision at which the key was the owner, or null if
+ * the key was deleted meanwhile. With one permit, it watches only the previous key in the queue.
  */
 export async function waitForOwnership(
   store: QueueStore,

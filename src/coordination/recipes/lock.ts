@@ -33,7 +33,7 @@ import { supervise } from './work.js';
  * same lock.
  */
 
-/** The options of {@link Coordinator.tryLock}. `signal` has no effect on a lock that is owned. */
+/** The options of {@link Coordinator.tryLock}. `signal` has no effect once the lock is acquired. */
 export interface TryLockOptions extends Call {
   /**
    * How long the lock remains after its owner has crashed, in milliseconds. The server enforces a
@@ -43,8 +43,8 @@ export interface TryLockOptions extends Call {
 }
 
 /**
- * The options of {@link Coordinator.lock}. `timeoutMs` limits the creation of the lock's key,
- * `waitMs` the wait for the lock.
+ * The options of {@link Coordinator.lock}. `timeoutMs` limits the time to create the lock's key,
+ * and `waitMs` limits the wait for the lock.
  */
 export interface LockOptions extends TryLockOptions {
   /**
@@ -71,7 +71,7 @@ interface Wanted {
   readonly blockers: OwnKeys;
   /** ... until fewer than this number remain. */
   readonly permits: number;
-  /** Makes the signal of the owned lock fire. */
+  /** Once the lock is acquired, this signal also aborts `Lock.signal`. */
   readonly stop?: AbortSignal | undefined;
 }
 
@@ -128,7 +128,8 @@ export class Lock implements AsyncDisposable {
     runUntil(untilClosed(context), [lease.signal], (operation) =>
       this.#watchKey(operation, position.revision),
     ).catch((thrown: unknown) => {
-      // When the coordinator is closed, it revokes the lease.
+      // If the coordinator has closed, the watch was expected to end, and closing revokes the
+      // lease.
       if (!closing.ended.aborted) {
         lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
       }
@@ -136,9 +137,9 @@ export class Lock implements AsyncDisposable {
   }
 
   /**
-   * Fires when the work under the lock must stop. `COORDINATION_LEASE_LOST`: the lock is lost or
-   * released, or its lease can expire soon. `COORDINATION_CLOSED`: the coordinator is closing, and
-   * waits for the release.
+   * Fires when the work under the lock must stop. The reason is `COORDINATION_LEASE_LOST` if the
+   * lock is lost or released, or its lease may expire soon. It is `COORDINATION_CLOSED` if the
+   * coordinator is closing and waits for the lock to be released.
    */
   get signal(): AbortSignal {
     // Reading the lease's signal checks the clock, which may abort `#stop`.
@@ -164,7 +165,7 @@ export class Lock implements AsyncDisposable {
     return this.release();
   }
 
-  /** The lock is lost when another client deletes its key. */
+  /** Watches the lock's key, and marks the lock as lost if another client deletes the key. */
   async #watchKey(operation: Operation, seenAt: number): Promise<void> {
     const { key } = this;
     while (!(await untilEvent(operation, seenAt + 1, { key, noPut: true }))) {
@@ -307,7 +308,8 @@ export async function lockHolder(operation: Operation, keys: OwnKeys): Promise<H
 
 /**
  * Grants a lease, creates a key with it, and waits until the key is the oldest. If the lease is
- * lost while it waits, starts again at the end of the queue. Deletes the key if it fails.
+ * lost during the wait, it starts again at the end of the queue. If the lock cannot be acquired, it
+ * deletes the key.
  */
 export async function acquire(
   context: Context,
@@ -337,7 +339,10 @@ export async function acquire(
   }
 }
 
-/** Creates the key. Returns its position with a revision at which it owned the lock. */
+/**
+ * Creates the key and waits until it owns the lock. Returns the key's position, with a revision at
+ * which it was the owner.
+ */
 async function waitInQueue(
   context: Context,
   wait: Wait,

@@ -16,11 +16,14 @@ const DEFAULT_STALE_AFTER_MS = 10_000;
 /** How many times a mirror checks its freshness within `staleAfterMs`. */
 const CHECKS_PER_PERIOD = 4;
 
-/** The options of {@link Coordinator.mirror}. `signal` and `timeoutMs` concern only its start. */
+/**
+ * The options of {@link Coordinator.mirror}. `signal` and `timeoutMs` apply only to the initial
+ * load.
+ */
 export interface MirrorOptions extends Call {
   /**
-   * Called for each value that the codec rejects (`COORDINATION_BAD_VALUE`). The map does not
-   * contain its key. Default: logs a warning.
+   * Called for each value that the codec rejects (`COORDINATION_BAD_VALUE`). The key of such a
+   * value is left out of the map. Default: logs a warning.
    */
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
   /**
@@ -127,9 +130,9 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago, because it
-   * is cut off from the majority or lags behind. It keeps its content, and catches up by itself.
-   * Also true after {@link LiveMap.signal} has fired.
+   * True if the map may lack a write that was acknowledged more than `staleAfterMs` ago. This
+   * happens if the client is cut off from the majority or the watch lags behind. A stale map keeps
+   * its content, and catches up by itself. Also true after {@link LiveMap.signal} has fired.
    */
   get isStale(): boolean {
     return this.signal.aborted || this.#freshMs <= 0;
@@ -185,7 +188,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return this.#content.entries.keys();
   }
 
-  /** The values, in the order of the keys. */
+  /** The values, in the same order as `keys()`. */
   *values(): MapIterator<T> {
     for (const [, value] of this) yield value;
   }
@@ -206,8 +209,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * Calls `listener` after every change. Returns a function that removes it. Its errors go to the
-   * coordinator's logger.
+   * Calls `listener` after every change. Returns a function that removes the listener. Errors that
+   * the listener throws go to the coordinator's logger.
    */
   onChange(listener: (event: PutEvent<T> | DeleteEvent<T>) => void): () => void {
     const own = (event: ChangeEvent<T>) => listener(event);
@@ -215,7 +218,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     return () => this.#listeners.delete(own);
   }
 
-  /** Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT. */
+  /**
+   * Resolves when the map has reached `revision`. Rejects with COORDINATION_TIMEOUT if that takes
+   * too long.
+   */
   async waitFor(revision: number, call: Call = {}): Promise<void> {
     checkCall('waitFor', { revision }, call);
     const { timeoutMs = this.#context.defaultTimeoutMs } = call;
@@ -289,7 +295,7 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       const call = { timeoutMs: wasStale ? this.#staleAfterMs : this.#freshMs };
       await run(this.#context, call, catchUp, signal).then(
         () => (this.#confirmedAt = sentAt),
-        // Whatever the reason, the map is not confirmed, and `isStale` reports that.
+        // Ignore the error. `#confirmedAt` does not advance, so `isStale` eventually reports it.
         () => undefined,
       );
       report();
@@ -297,8 +303,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
   }
 
   /**
-   * Replaces the content with a complete snapshot. Missing keys are reported as deleted at its
-   * revision.
+   * Replaces the content with a complete snapshot. Keys that the snapshot lacks are reported as
+   * deleted at the snapshot's revision.
    */
   #replace(revision: number): void {
     const before = this.#content;
@@ -317,7 +323,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     this.#notify(events);
   }
 
-  /** Applies complete revisions before it calls the listeners. */
+  /**
+   * Applies all events of a response before it calls the listeners, so that they never see part of
+   * a revision.
+   */
   #apply({ header, events: raw }: WatchResponse): void {
     const { entries, unreadable } = this.#content;
     const events: ChangeEvent<T>[] = [];
@@ -339,7 +348,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
         events.push(toPut(stored));
       }
     }
-    // The header revision of an unsynced watch is ahead of its events, so prefer the last event's.
+    // While a watch is catching up, the revision in the header is ahead of the events delivered so
+    // far. So prefer the revision of the last event.
     this.#revision = Math.max(this.#revision, raw.at(-1)?.kv.modRevision ?? header.revision);
     this.#notify(events);
   }

@@ -28,7 +28,7 @@ import { type Claim, createClaim, supervise } from './work.js';
  */
 
 const RUNNING = 'running';
-/** Long enough that a key named after a date outlives that date in all time zones. */
+/** Long enough that a key named after a date is kept until that day has ended in all time zones. */
 const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
@@ -102,11 +102,12 @@ export async function once<R>(
     const claim = createClaim(lock.lease, signals, { key, token: lock.token });
     const subject = { once: context.prefix + key };
     const value = await supervise(context, subject, signals, () => work(claim));
-    // After a success there is nothing to stop. After a failure, the release fires the signal.
+    // Stop forwarding the lock's signal, so that releasing the lock does not abort work that has
+    // succeeded. If the work throws, this line is skipped, and the release does fire the signal.
     removeListener();
     const loss: unknown = lock.lease.signal.reason;
-    // Record success even if the claim was lost. Otherwise work that blocks the event loop would
-    // run on every client.
+    // Record success even if the claim was lost. Work that blocks the event loop for too long
+    // always loses its lease, and would otherwise be repeated by one client after another.
     const wasClaimed = await recordAsDone(context, claimed, options);
     if (loss !== undefined || !wasClaimed) throw mayRunTwice(key, 'its claim was lost', loss);
     return { ran: true, value };
@@ -183,7 +184,8 @@ async function tryToClaim(
     }),
   );
   operation.signal.throwIfAborted();
-  // The lease identifies the claim, even if the request was retried after a lost response.
+  // Check the key's lease to see who made the claim. This is reliable even if the request was
+  // retried after a lost response.
   const [kv] = rangeResult(responses.at(-1));
   if (kv?.lease !== leaseId || lease.signal.aborted) return undefined;
   const position = { ...kv, revision: header.revision };
@@ -234,8 +236,9 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 }
 
 /**
- * Keeps a lease available for the record while long-running work runs. It switches to the current
- * shared lease, because renewing the original one would also extend the records of other work.
+ * While the work runs, keeps a lease ready for the record that will mark it as done. When the
+ * sharing period of that lease ends, it switches to the current shared lease, because renewing the
+ * old one would also extend the life of other records.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
@@ -261,7 +264,8 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
  * Replaces the claim with the record. If the cluster is unavailable or full, it keeps trying,
  * because giving up would make a waiting client repeat the work.
  *
- * @returns whether the claim has lasted until then, so that no other client has begun the work
+ * @returns whether the claim still existed when the record was written, which shows that no other
+ *   client has begun the work
  */
 async function recordAsDone(
   context: Context,
@@ -271,7 +275,8 @@ async function recordAsDone(
   const { waitMs = Infinity } = options;
   const timeoutMs = Math.max(options.timeoutMs ?? context.defaultTimeoutMs, waitMs);
   const record = [opPut(key, DONE, { lease: recordLease.id })];
-  // The record keeps the create revision, so a repeated request has the same result.
+  // Overwriting the claim does not change the key's create revision, so the comparison has the same
+  // result if the request is repeated.
   const txn = { compare: [isCreatedAt(key, token)], success: record, failure: record };
   const write = (operation: Operation) =>
     operation.retryOn('NO_SPACE', RETRY_DELAY_MS, async () => {

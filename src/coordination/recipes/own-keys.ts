@@ -4,10 +4,10 @@ import { pagesOf, prefixRange, toBuffer } from '../../client/ranges.js';
 import type { Bytes, CallOptions, GetResponse, KeyValue } from '../../client/types.js';
 
 /*
- * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. Data and the
- * keys of longer names can be there too. A recipe recognises its own keys by their form, and
- * ignores the others. Jobs and assignments share no keys with other clients, so their keys are
- * below a reserved prefix.
+ * Locks, elections and queues keep their keys below `<name>/`, as etcd's recipes do. The same
+ * prefix can also contain application data, and the keys of recipes with longer names such as
+ * `<name>/x`. A recipe recognises its own keys by their form, and ignores the others. Jobs and
+ * assignments share no keys with other clients, so their keys are below a reserved prefix.
  */
 
 export const RESERVED = '/@raftkv/';
@@ -25,8 +25,8 @@ const CONCURRENT_READS = 32;
 
 /**
  * The read-write lock `x` has keys of the same form as the locks `x/read` and `x/write`. These
- * values tell them apart. A key with neither value, as Go's recipe and raftkv 0.2.0 write it,
- * counts for both.
+ * values tell them apart. Go's recipe and raftkv 0.2.0 write neither value, so their keys count for
+ * both kinds of lock.
  */
 export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
 export const PLAIN_LOCK_VALUE = '@raftkv/lock';
@@ -52,7 +52,10 @@ function keySuffix({ prefix }: OwnKeys, { key }: KeyValue): string {
   return key.toString('latin1', toBuffer(prefix).length);
 }
 
-/** Whether the key's form shows that it is the recipe's. This is enough for a newly created key. */
+/**
+ * Whether the key has the form of the recipe's keys. This check is sufficient for a newly created
+ * key, whose lease cannot have changed yet.
+ */
 export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
   return keys.matches(keySuffix(keys, kv), kv);
 }
@@ -83,7 +86,8 @@ export async function ownAmong(
 const oldestFirst = (a: KeyValue, b: KeyValue) => a.createRevision - b.createRevision;
 
 /**
- * A leader can proclaim with a different lease than it campaigned with. This happens with Go's
+ * Whether the key may belong to an election leader whose lease no longer matches the key's name. A
+ * leader can proclaim with a different lease than it campaigned with. This happens with Go's
  * `ResumeElection` on a new session, and with `Proclaim` without a lease.
  */
 function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
@@ -92,8 +96,9 @@ function mayHaveChangedLease(keys: OwnKeys, kv: KeyValue): boolean {
 }
 
 /**
- * Whether the key belonged to the recipe when it was created. If that revision was compacted, only
- * the length of the name distinguishes a leader from data such as `user/1`.
+ * Whether the key belonged to the recipe when it was created. If that revision was compacted, this
+ * guesses from the last part of the key: a leader's key ends in a long lease ID, unlike application
+ * data such as `user/1`.
  */
 async function wasCreatedAsOwn(client: Client, keys: OwnKeys, kv: KeyValue, call?: CallOptions) {
   const read = await client
@@ -132,7 +137,7 @@ export async function readOldest(
   return scanOldest(client, keys, limit, call);
 }
 
-/** Reads all keys with the prefix in pages, and returns the `limit` oldest own keys. */
+/** Reads all keys with the prefix in pages, and returns the `limit` oldest of the recipe's keys. */
 export async function scanOldest(
   client: Client,
   keys: OwnKeys,

@@ -16,7 +16,10 @@ import { newKeyFilter, WAIT, Wait, type WaitOptions } from './watch.js';
  */
 const READ_ITEMS = 16;
 
-/** An item has no lease. This distinguishes it from a lock's key, which can have the same form. */
+/**
+ * Whether the key is an item of the queue. A lock's key can have the same form, but it has a lease,
+ * and an item does not.
+ */
 function isItem(suffix: string, { lease }: KeyValue): boolean {
   return lease === 0n && /^[0-9a-f]{16}$/.test(suffix);
 }
@@ -35,7 +38,7 @@ export class Queue<out T, in Input = T> {
     checkCall('queue', { name });
   }
 
-  /** Appends an item. After an error with `maybeApplied`, it may be in the queue. */
+  /** Appends an item. After an error with `maybeApplied`, the item may have been added anyway. */
   async add(item: Input, call: Call = {}): Promise<void> {
     checkCall('add', {}, call);
     const { random } = this.context;

@@ -52,8 +52,9 @@ export async function register<T>(
 }
 
 /**
- * A key that exists as long as this process. The latest registration of a key wins, so a restarted
- * process takes over its old key. A registration ends when another client puts its key.
+ * A key that exists as long as this process runs. The latest registration of a key wins, so a
+ * restarted process takes over its old key. A registration ends when another client overwrites the
+ * key.
  */
 export class Registration<in T = string> implements AsyncDisposable {
   /** The key, without the prefix of the namespace. */
@@ -66,13 +67,13 @@ export class Registration<in T = string> implements AsyncDisposable {
   #bytes: Bytes;
   #lease: Lease;
   /**
-   * The IDs of all leases that the key had. A lost lease, and the key with it, can still exist for
-   * a while.
+   * The IDs of all leases that this registration has used. A lease that the client considers lost
+   * can still exist on the server for a while, and so can the key attached to it.
    */
   readonly #ownLeases = new Set<bigint>();
   /**
-   * The revision of this registration's latest write. Writes up to it never count as conflicts,
-   * because a restore changes their lease IDs.
+   * The revision of this registration's latest write. A key that has not been modified since then
+   * counts as ours even if its lease is unknown, because a restore changes lease IDs.
    */
   #revision: number;
 
@@ -112,7 +113,7 @@ export class Registration<in T = string> implements AsyncDisposable {
   async update(value: T, call: Call = {}): Promise<void> {
     checkCall('update', {}, call);
     const before = this.#bytes;
-    // From now on, a repeated registration writes the new value, even if this update fails.
+    // If the key must be registered again later, it gets the new value, even if this update fails.
     this.#bytes = encodeValue(this.key, value, this.#codec);
     // If the lease is lost, `#keepRegistered` registers the key again with a new one.
     const put = (operation: Operation) =>

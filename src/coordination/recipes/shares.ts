@@ -5,12 +5,12 @@ import { groupBy } from '../../lib/group-by.js';
  * The policy of `assign`: which items a replica keeps and which it takes. Every replica computes
  * its part from the same keys, so there is no leader. Safety does not depend on this file.
  *
- * Replicas can have different lists, for example during a deploy. Items that the same replicas list
- * form a group, and each group is divided evenly among these replicas. The replicas have a fixed
- * order, and the first ones get the remainder. So no share grows when a replica joins, and none
- * shrinks when a replica leaves. The only items that move are the ones that the new replica gets or
- * the old one had. The order differs between assignments, so that their remainders go to different
- * replicas.
+ * Replicas can have different lists, for example during a deploy. Items that are listed by the same
+ * set of replicas form a group, and each group is divided evenly among these replicas. The replicas
+ * have a fixed order, and the first ones get the remainder. So no share grows when a replica joins,
+ * and none shrinks when a replica leaves. The only items that move are those that a joining replica
+ * gets or a leaving replica had. The order differs between assignments, so that their remainders go
+ * to different replicas.
  */
 
 const CHECKSUM_BYTES = 4;

@@ -25,11 +25,12 @@ export interface SingleKey {
 /** The options of {@link Coordinator.watch}. */
 export interface WatchOptions extends Cancellable {
   /**
-   * `now` (default): changes from now on. `snapshot`: first all existing keys. A number: changes
-   * from this revision on.
+   * Where the watch starts. `now`, the default, reports changes from now on. `snapshot` first
+   * reports all existing keys, and then the changes. A number reports changes from that revision
+   * on.
    */
   readonly from?: 'now' | 'snapshot' | number | undefined;
-  /** Sets `previous` of events, unless that revision was compacted. */
+  /** Adds the previous entry to each event as `previous`, unless that entry was compacted. */
   readonly withPrevious?: boolean | undefined;
 }
 
@@ -57,7 +58,7 @@ export interface PutEvent<T> {
   readonly revision: number;
   /** The new entry. */
   readonly entry: Entry<T>;
-  /** The entry before the write, with `withPrevious`. */
+  /** The entry before the write. Set only with the option `withPrevious`. */
   readonly previous?: Entry<T>;
 }
 
@@ -69,7 +70,7 @@ export interface DeleteEvent<T> {
   readonly key: string;
   /** The revision of the deletion. */
   readonly revision: number;
-  /** The deleted entry, with `withPrevious`. */
+  /** The deleted entry. Set only with the option `withPrevious`. */
   readonly previous?: Entry<T>;
 }
 
@@ -83,7 +84,10 @@ export interface SyncEvent {
    * snapshot follows, then `synced`.
    */
   readonly type: 'synced' | 'resync';
-  /** For `resync`, the oldest revision that the cluster still has. */
+  /**
+   * For `synced`, the revision that the watch has reached. For `resync`, the oldest revision that
+   * the cluster still has.
+   */
   readonly revision: number;
 }
 
@@ -179,7 +183,7 @@ export async function* changes(
 
 /** Selects the events that end a wait. */
 interface EventFilter extends KeySelector, Pick<WatchRequestOptions, 'noPut' | 'noDelete'> {
-  /** Default: all events of the range that are not omitted. */
+  /** Selects events. By default, any event counts that `noPut` and `noDelete` let through. */
   readonly isWanted?: (event: KeyValueEvent) => boolean;
   /** Ends the wait without an event. */
   readonly wake?: AbortSignal;
@@ -244,8 +248,8 @@ export class Wait {
   }
 
   /**
-   * Runs requests. They get the rest of `waitMs`, which also covers time without a quorum, but at
-   * least `timeoutMs`.
+   * Runs requests. Their timeout is what remains of `waitMs`, so that the caller also waits through
+   * a loss of quorum, but it is never less than `timeoutMs`.
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;

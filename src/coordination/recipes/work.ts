@@ -13,15 +13,19 @@ const BACKOFF = { firstMs: 1_000, maxMs: MAX_BACKOFF_MS };
 /** How long work may take to stop after its signal has fired. */
 const SLOW_STOP_MS = 10_000;
 
-/** The right to run the work of {@link Coordinator.once}, of a tick, or of an item. */
+/**
+ * The right to run some work: that of {@link Coordinator.once}, of a job's tick, or of an item of
+ * `assign`.
+ */
 export interface Claim {
   /** The key that stands for the claim, in the namespace in which it was made. */
   readonly key: string;
   /** The fencing token. It is greater than the token of every earlier claim for the same work. */
   readonly token: number;
   /**
-   * Fires when the work must stop: with `COORDINATION_LEASE_LOST` before another client can take
-   * over, and with `COORDINATION_CLOSED`.
+   * Fires when the work must stop. If the claim is being lost, it fires with
+   * `COORDINATION_LEASE_LOST` before another client can take over. If the coordinator is closing,
+   * it fires with `COORDINATION_CLOSED`.
    */
   readonly signal: AbortSignal;
   /** Throws if another client may take over. See {@link Lease.throwIfLost}. */
@@ -32,7 +36,10 @@ export interface Claim {
 interface WorkSignals {
   /** Tells the work to stop. It must also fire when the lease is lost. */
   readonly stop: AbortSignal;
-  /** Fires when the work has lost its right to run. Without it, the work is never abandoned. */
+  /**
+   * Fires when the work has lost its right to run. If this signal is not given, `supervise` waits
+   * for the work however long it takes.
+   */
   readonly lost?: AbortSignal;
 }
 
@@ -83,9 +90,9 @@ export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): bool
 }
 
 /**
- * Runs work of the application, and warns if it still runs SLOW_STOP_MS after `stop`. If it still
- * runs that long after `lost`, it is abandoned: this rejects with the reason of `lost`, and only
- * logs the end of the work.
+ * Runs the application's work, and warns if it is still running SLOW_STOP_MS after `stop` has
+ * fired. If it is still running that long after `lost` has fired, the work is abandoned: this
+ * function rejects with the reason of `lost`, and merely logs when the work finally ends.
  *
  * @param subject the fields that name the work in the log
  */
@@ -127,7 +134,7 @@ export async function supervise<R>(
  * new one after each loss, until it is closed.
  */
 export abstract class Participant {
-  /** Its requests continue while the coordinator is closing. */
+  /** A context whose requests continue while the coordinator is closing. */
   readonly context: Context;
   /** The name including the namespace, for log messages. */
   readonly name: string;

@@ -31,8 +31,8 @@ import { NodeServer } from './node-server.js';
 
 const RETRY_MS = 25;
 /**
- * If a member has no leader this many election timeouts after its start, it warns about its old
- * files.
+ * If a member with a temporary directory still has no leader this many election timeouts after its
+ * start, it warns that it is using files from an earlier run.
  */
 const FIRST_LEADER_TIMEOUTS = 5;
 
@@ -52,7 +52,7 @@ export async function hostMember(parts: HostParts): Promise<void> {
   const { options, isTemporary, logger, signal } = parts;
   const loaded = nodeConfig(options);
   const { config } = loaded;
-  // Both report errors before the data directory is created.
+  // Run these checks first, so that an error does not leave a new data directory behind.
   if (isTemporary) await prepareTemporaryDirectory(config.dataDir);
   else await checkBeforeStart(config);
   prepareDataDir(config.dataDir, 'dataDir');
@@ -76,8 +76,9 @@ export async function hostMember(parts: HostParts): Promise<void> {
 }
 
 /**
- * Takes the lock that decides which thread runs the member. The member's own lock cannot serve this
- * purpose, because the member takes it only after it has tried its ports.
+ * Takes the lock that decides which thread runs the member. The lock on the data directory cannot
+ * serve this purpose, because a member takes that lock only after it has tried to listen on its
+ * ports.
  * @returns null if another thread has the lock and listens, or if `signal` has fired meanwhile
  */
 async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
@@ -105,7 +106,10 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
   return null;
 }
 
-/** @returns whether neither the cluster nor another process needs the data directory any more */
+/**
+ * @returns true if the data directory can be deleted, because neither the cluster nor another
+ *   process needs it
+ */
 async function runMember(
   { config, warnings }: LoadedConfig,
   nodes: NodeServer,
@@ -164,8 +168,9 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
 }
 
 /**
- * Warns if the replica starts without data although old directories exist. This can happen because
- * the path of a temporary directory depends on the options and on other users' files.
+ * Warns if the replica starts without data although other temporary data directories exist. Its
+ * data may be in one of them, because the path changes when the options change or another user
+ * takes the usual folder name.
  */
 async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Promise<void> {
   if (await hasData(dataDir).catch(() => true)) return;
@@ -179,8 +184,8 @@ async function warnOfUnusedFiles({ dataDir }: ServerConfig, logger: Logger): Pro
 }
 
 /**
- * Warns if a member with old files finds no leader. The application did not choose the directory,
- * so its operator may not know that the files exist.
+ * Warns if a member that started with files from an earlier run finds no leader. The application
+ * did not choose the directory, so its operator may not know that the files exist.
  */
 async function explainOldFiles(
   server: Server,

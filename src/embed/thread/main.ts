@@ -9,7 +9,8 @@ const { options: plain, isTemporary, hasDiscoverFunction, heapFlags } = workerDa
 const port = parentPort as MessagePort;
 const send = (message: FromThread): void => port.postMessage(message);
 
-// These flags apply to all threads of a process. The server reads them here to compute its limits.
+// The application's heap flags apply to all threads of the process. Copy them into this thread's
+// `execArgv`, where the server looks for them to compute its memory limits.
 process.execArgv.push(...heapFlags);
 
 const logs = new LogSender((line) => send({ kind: 'log', line }));

@@ -36,7 +36,10 @@ export class NodeServer {
   #services: LocalServices | null = null;
   #budget = new MemoryBudget();
   #state: MemberState | null = null;
-  /** Once set, nodes that connect wait for the next member. */
+  /**
+   * Once this is set, nodes that connect are not served, and wait until the member is started
+   * again.
+   */
   #isStopping = false;
 
   constructor(
@@ -74,7 +77,8 @@ export class NodeServer {
     const { name, maxRequestBytes } = this.config;
     const { member } = server;
     const tables = [...server.tables, this.#nodeService(server)];
-    // Watches and renewals of the former member continue with the new one.
+    // End the calls to the former member, so that clients resume their watches and lease renewals
+    // with the new one.
     for (const session of this.#sessions) session.cutOff(SERVER_STOPPED);
     this.#readState = stateReader(server, name, this.#clock);
     this.#budget = server.budget;
@@ -94,12 +98,13 @@ export class NodeServer {
   }
 
   /**
-   * First waits for any nodes that are also closing.
+   * Finds out whether another node will take the member over. First waits until the nodes that are
+   * also closing have finished.
    * @returns whether a node remains, which will start the member again
    */
   async hasSuccessor(): Promise<boolean> {
-    // The request to stop can overtake the last frames of the node that sent it. The event loop
-    // reads the sockets between two turns.
+    // The request to stop can arrive before the last frames of the node that sent it. Wait for two
+    // event loop turns, because Node.js reads the sockets between them.
     await nextTurn();
     await nextTurn();
     await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
@@ -136,7 +141,10 @@ export class NodeServer {
     }
   }
 
-  /** Sends only changes, so that an idle member seldom wakes up its applications. */
+  /**
+   * Sends the member's state to the nodes if it has changed. Unchanged states are skipped here, so
+   * that an idle member seldom wakes up its applications.
+   */
   #publish(): void {
     if (this.#readState === undefined || this.#isStopping) return;
     const state = this.#readState();

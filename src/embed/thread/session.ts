@@ -23,10 +23,16 @@ import {
 } from '../protocol.js';
 import type { MembershipChange } from '../status.js';
 
-/** The number of changes that are kept for a blocked node. Older ones are dropped. */
+/**
+ * The number of membership changes that are kept for a node that is not reading. Older ones are
+ * dropped.
+ */
 const MAX_WAITING_CHANGES = 100;
 
-/** The outcome of the call is unknown, as after the loss of a connection. */
+/**
+ * The status of evicted calls. It is UNAVAILABLE because their outcome is unknown, as after the
+ * loss of a connection.
+ */
 const EVICTED: CallStatus = {
   code: Status.UNAVAILABLE,
   message: 'the memory budget for clients is exhausted, and this process uses the most',
@@ -36,7 +42,7 @@ type NodeCall = LocalCall<CallMemory>;
 
 interface SessionParts {
   readonly clock: Clock;
-  /** Nodes send no calls before they have received a state. */
+  /** Called only once the member runs, because nodes send no calls until they receive its state. */
   services(): LocalServices;
   /** The memory budget of the current member. */
   budget(): MemoryBudget;
@@ -47,15 +53,16 @@ interface SessionParts {
 
 /**
  * The member's end of the connection of one node. It passes calls to the same handlers as a network
- * connection, and is charged to the same budget.
+ * connection, and is charged to the same memory budget.
  *
- * Output that is queued for a node that is not reading is not charged, because it is bounded.
- * Streams and reads pause, only the latest state is kept, and such a node starts no calls.
+ * Output that is queued for a node that is not reading is not charged, because it cannot grow
+ * without limit: streams and reads pause, only the member's latest state is kept, and such a node
+ * starts no new calls.
  */
 export class NodeSession {
-  /** `closing` and `drained` are what the node has last reported. */
+  /** The phase is `closing` or `drained` if that is what the node last reported. */
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
-  /** False for a command of `raftkv`. */
+  /** False if the other end is the `raftkv` command-line tool, which cannot run the member. */
   canTakeOver = true;
   readonly frames: FrameSocket<MemberHead, NodeHead>;
   readonly #calls = new SeededMap<number, NodeCall>();
@@ -103,7 +110,10 @@ export class NodeSession {
     for (const [id] of this.#calls) this.#end(id, status)?.cancel();
   }
 
-  /** The connection as the budget sees it. It is replaced after an eviction or for a new member. */
+  /**
+   * Represents this connection in the memory budget. It is replaced after an eviction, and when a
+   * new member starts.
+   */
   get #connection(): ChargedConnection {
     const budget = this.parts.budget();
     if (this.#charged?.memory.budget === budget && !this.#charged.memory.isClosed) {
@@ -179,8 +189,9 @@ export class NodeSession {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        // A wait for the budget must end even if the node stops reading, because other clients may
-        // be queued behind it.
+        // Wait for the node to read only if it is behind already. Otherwise wait for the budget
+        // alone. That wait must end even if the node stops reading later, because other clients may
+        // be queued behind this one.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);
@@ -209,7 +220,7 @@ export class NodeSession {
   #end(id: number, status: CallStatus | null): NodeCall | undefined {
     const call = this.#remove(id);
     if (call === undefined) return undefined;
-    // Copy the fields, because the status can be an Error, whose message JSON would omit.
+    // Copy the fields, because the status can be an Error, and JSON omits the message of an Error.
     const plain = status && { code: status.code, message: status.message };
     this.frames.send(id, { kind: 'end', status: plain });
     return call;

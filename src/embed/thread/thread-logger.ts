@@ -3,10 +3,10 @@ import type { Logger } from '../../lib/logger.js';
 import { packError } from '../errors.js';
 import type { LogLevel, LogLine } from '../protocol.js';
 
-/** The number of lines that may wait for a blocked application. */
+/** The maximum number of log lines that can be queued while the application's thread is blocked. */
 export const MAX_WAITING_LINES = 1_000;
 
-/** Sends log lines to the application's thread. Drops them while too many wait there. */
+/** Sends log lines to the application's thread, and drops them while too many are queued. */
 export class LogSender {
   readonly logger = this.#loggerWith({});
   #waiting = 0;

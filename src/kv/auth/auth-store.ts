@@ -66,12 +66,12 @@ export class AuthStore {
     return this.#settings.revision;
   }
 
-  /** Like `revision`, but it also increases when authentication is enabled. */
+  /** Changes whenever `revision` does, and also when authentication is enabled. */
   get version(): number {
     return 2 * this.revision + (this.isEnabled ? 1 : 0);
   }
 
-  /** The size of the changes since takeWrites(). */
+  /** The approximate size of the changes since the last call of takeWrites(). */
   get pendingBytes(): number {
     return this.#changed.size * WRITE_BYTES;
   }
@@ -206,7 +206,9 @@ export const PermissionType = { read: 0, write: 1, readWrite: 2 } as const;
 
 export interface User {
   readonly name: string;
-  /** Computed by the member that received the password. Empty for a user without a password. */
+  /**
+   * The member that received the password computes this hash. Empty for a user without a password.
+   */
   readonly passwordHash: string;
   readonly hasPassword: boolean;
   /** In byte order. */

@@ -25,7 +25,7 @@ const FEW_KEYS = 32;
 export class CallerPermissions {
   constructor(
     private readonly view: AuthView,
-    /** Null: the caller is not authenticated. */
+    /** Null if the caller is not authenticated. */
     private readonly caller: Credentials | null,
     private readonly leases: Pick<LeaseTable, 'find'>,
   ) {}
@@ -36,8 +36,9 @@ export class CallerPermissions {
   }
 
   /**
-   * Requires the role root. As in etcd, an old auth revision is accepted, because requests that
-   * need root change the revision themselves.
+   * Requires the role root. As in etcd, credentials from an older auth revision are accepted here.
+   * Administrative requests raise the revision themselves, so each would otherwise invalidate the
+   * credentials for the next.
    */
   checkRoot(): void {
     if (!this.view.hasRole(this.#userName(), ROOT)) throw permissionDenied();
@@ -67,8 +68,8 @@ export class CallerPermissions {
   }
 
   /**
-   * Checks both branches and all nested transactions, because the selected branch reveals the
-   * result of the conditions.
+   * Checks the conditions, both branches and all nested transactions. A condition needs read
+   * permission, because the branch that is selected reveals its result.
    */
   checkTxn(txn: TxnRequest): void {
     // Thousands of puts can name the same lease. Its keys are checked once.
@@ -119,7 +120,10 @@ export class CallerPermissions {
     }
   }
 
-  /** This check is not in the constructor, because an empty transaction needs no user. */
+  /**
+   * Returns the caller's name, or throws if the caller is not authenticated. The constructor does
+   * not check this, because an empty transaction needs no user.
+   */
   #userName(): string {
     if (this.caller === null) throw userEmpty();
     return this.caller.user;

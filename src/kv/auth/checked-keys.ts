@@ -12,7 +12,10 @@ export class CheckedKeys {
    * The keys in the order in which they were attached, including those that were detached since.
    */
   readonly #attached: KeyString[];
-  /** For each subject, the position in #attached before which no key is forbidden. */
+  /**
+   * For each subject (a user and a permission), how many keys at the start of #attached have passed
+   * the check.
+   */
   readonly #positions = new Map<string, number>();
 
   /**

@@ -94,8 +94,8 @@ function enable(store: AuthStore): void {
 }
 
 /**
- * The member that proposed the command has verified the password. Users and roles must not have
- * changed since.
+ * Completes a login. The member that proposed the command has already verified the password, so the
+ * login is rejected if users or roles have changed since that check.
  */
 function authenticate(store: AuthStore, request: Buffer): void {
   const { name, digest, revision } = Authenticate.decode(request);

@@ -10,9 +10,7 @@ import {
 } from '../../rpc/wire.js';
 import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 
-/*
- * Encodes responses without their header. The header is field 1 and differs between members.
- */
+/* Encodes responses without their header. The header is field 1 and differs between members. */
 
 export const EMPTY_BODY: Buffer = Buffer.alloc(0);
 
@@ -162,7 +160,10 @@ export class TxnBody {
     if (succeeded) this.#add(SUCCEEDED);
   }
 
-  /** @param revision for the header of the operation, which contains nothing else */
+  /**
+   * @param revision the revision for the header of the operation's response, which is the only
+   *   field of that header
+   */
   addResponse(kind: keyof typeof RESPONSE_OP_FIELD, revision: number, body: Uint8Array): void {
     this.#add(responsePrefix(RESPONSE_OP_FIELD[kind], revision, body.length));
     this.#add(body);
@@ -185,8 +186,8 @@ export class TxnBody {
 }
 
 /**
- * The bytes before an encoded response: tags and lengths of ResponseOp and of the response, and its
- * header.
+ * Returns the bytes that precede the body of one operation's response: the tag and length of the
+ * ResponseOp, the tag and length of the response in it, and the header of that response.
  */
 function responsePrefix(field: number, revision: number, bodyBytes: number): Buffer {
   const headerBytes = revision === 0 ? 0 : 1 + varintSize(revision);

@@ -38,7 +38,7 @@ export function eventsSize(events: readonly Buffer[]): number {
   return size;
 }
 
-/** The field `events`. Returns the position after it. */
+/** Writes the field `events`, and returns the position after it. */
 export function writeEvents(target: Buffer, position: number, events: readonly Buffer[]): number {
   for (const event of events) position = writeDelimited(target, position, EVENTS_TAG, event);
   return position;

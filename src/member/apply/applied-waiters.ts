@@ -3,7 +3,10 @@ export type WaitEnd = 'applied' | 'late' | 'stopped';
 
 interface Waiter {
   readonly index: number;
-  /** An entry of a later term ends the wait too: see `RaftNode.readIndex`. */
+  /**
+   * The wait also ends when an entry with a later term than this is applied; see
+   * `RaftNode.readIndex`.
+   */
   readonly term: number;
   /** Clock reading (ms). */
   readonly deadline: number;

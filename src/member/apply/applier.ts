@@ -90,8 +90,8 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * A snapshot is being installed, or is needed because the store is damaged. Until then nothing
-   * can be read, flushed or compacted.
+   * Whether a snapshot is being installed, or is needed because the store is damaged. Until the
+   * snapshot is installed, nothing can be read, flushed or compacted.
    */
   get isInstalling(): boolean {
     return this.#waitingReads !== null || this.isDamaged;
@@ -125,8 +125,8 @@ export class Applier implements StateMachine {
       const version = this.#commandVersion;
       next = await this.context.scheduler.finish('apply', MEMBER, this.#applyFrom(entries, next));
       if (this.kv.isRestoreDue) await this.#restore(entries[next - 1] as LogEntry);
-      // A new command version is flushed at once, so that after a crash an older build finds it and
-      // refuses to start.
+      // A new command version is flushed at once, so that an older build that is started after a
+      // crash finds the version on disk and refuses to run.
       if (this.#mustFlush || this.#commandVersion !== version) await this.flush();
     }
   }
@@ -136,8 +136,8 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * Applies entries until the slice is over. Also returns after a large command, so that a flush
-   * that waits for its end runs before the next one.
+   * Applies entries until the slice is over. Also returns after each large command, so that a flush
+   * that was waiting for that command can run before the next command begins.
    *
    * @returns the position in `entries` of the first entry that is not applied
    */
@@ -161,7 +161,7 @@ export class Applier implements StateMachine {
     return next;
   }
 
-  /** @returns false: the command is large, and not applied completely yet */
+  /** @returns false if the command is large and needs further steps */
   #beginOne(entry: LogEntry): boolean {
     const command = decodeEntry(entry.payload);
     if (command === null || command instanceof KvError) {
@@ -232,7 +232,10 @@ export class Applier implements StateMachine {
     return this.#inOrder(() => this.#flush());
   }
 
-  /** Waits for the end of a large command, because a partly applied command must not be written. */
+  /**
+   * If a large command is being applied, waits for its end before flushing, because a partly
+   * applied command must not be written.
+   */
   async #flush(): Promise<void> {
     while (this.kv.isApplying) await this.#stepsEnded.wait();
     await this.kv.flush();
@@ -254,7 +257,8 @@ export class Applier implements StateMachine {
   openBackup(clusterId: bigint): Promise<Backup> {
     return this.#inOrder(async () => {
       while (this.kv.isApplying) await this.#stepsEnded.wait();
-      // The flush takes the changes in this turn, so the store has exactly this size afterwards.
+      // `flush` collects the pending changes in this same turn of the event loop, so the values
+      // read here describe exactly the flushed store.
       const { bytes, revision, appliedIndex: index } = this.kv;
       await this.kv.flush();
       return { ...this.keySpace.openBackup(bytes, clusterId), revision, index };
@@ -318,7 +322,8 @@ export class Applier implements StateMachine {
       this.keySpace.kv = installed;
       this.keySpace.damage = null;
       this.watches.onInstalled(installed);
-      // An entry that was skipped may have revoked any token.
+      // Revoke all tokens, because the entries that this member has skipped may have revoked any of
+      // them.
       installed.auth.listener?.onTokensRevoked(null);
       installed.auth.listener?.onChanged();
     } finally {

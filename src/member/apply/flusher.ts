@@ -11,16 +11,22 @@ const FLUSH_POLL_MS = 100;
  */
 export const FLUSH_INTERVAL_MS = 500;
 /**
- * Kept small, because records that stay in memory for long become garbage that only a full garbage
- * collection frees.
+ * The size of the unflushed changes that triggers a flush. It is small, because records that stay
+ * in memory for long become garbage that only a full garbage collection frees.
  */
 const FLUSH_BYTES = 512 * 1024;
-/** Larger, because with small batches a compaction would rewrite the same chunks more often. */
+/**
+ * Replaces FLUSH_BYTES during a compaction. It is larger, because with small batches a compaction
+ * would rewrite the same chunks more often.
+ */
 const COMPACTION_FLUSH_BYTES = 4 * 1024 * 1024;
 const MEASURE_INTERVAL_MS = 5000;
 /** Keys that one step of a compaction reads. */
 const COMPACTION_STEP_KEYS = 1000;
-/** Short, because a compaction must remove revisions faster than clients can write them. */
+/**
+ * The pause between two steps of a compaction. It is short, because a compaction must remove
+ * revisions faster than clients can write them.
+ */
 const COMPACTION_POLL_MS = 1;
 
 /**
@@ -62,7 +68,8 @@ export class Flusher {
       hasHistoryLeft = this.#compactionStep();
       const { hasChanges, pendingBytes, compaction } = kv();
       const isDue = hasChanges && clock.now() - flushedAt >= flushIntervalMs;
-      // A compaction that removes nothing is also flushed, since its callers wait for that.
+      // Flush after every finished compaction, even if it removed nothing, because its callers wait
+      // for that flush.
       const isCompacted = compaction.finished > compaction.flushed;
       const isFull = pendingBytes >= (hasHistoryLeft ? COMPACTION_FLUSH_BYTES : FLUSH_BYTES);
       if (!isDue && !isFull && !isCompacted) continue;

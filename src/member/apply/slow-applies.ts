@@ -12,11 +12,11 @@ const NAMES: ReadonlyMap<number, string> = new Map(
 
 /** Measures how long commands take to apply. Counts and logs those that took too long. */
 export class SlowApplies {
-  /** Since the member started. */
+  /** The number of slow commands since the member started. */
   count = 0;
   /**
-   * In seconds, with the buckets of etcd. Includes the reply to the client, and the notification of
-   * watches.
+   * How long commands took to apply, in seconds, with the same buckets as etcd's metric. Includes
+   * the reply to the client, and the notification of watches.
    */
   readonly durations = new OutcomeHistograms(exponentialBounds(0.0001, 2, 20));
   readonly #log: LimitedLog;
@@ -36,7 +36,7 @@ export class SlowApplies {
     const now = this.context.clock.now();
     const durationMs = now - this.#begunAt;
     this.#begunAt = now;
-    // As in etcd, a compacted revision does not count as a failure.
+    // As in etcd, the error KV_COMPACTED does not count as a failure.
     const hasSucceeded = !(outcome instanceof KvError) || outcome.code === 'KV_COMPACTED';
     this.durations.observe(
       requestMetricName(command.kind, command.request),

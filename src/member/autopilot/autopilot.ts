@@ -17,14 +17,17 @@ import {
 const BUSY_POLL_MS = 10;
 
 /**
- * On the leader of a self-managed cluster: watches the members, gives the votes to those that
- * `wantedVoters` names, and removes learners that are gone.
+ * Runs on the leader of a self-managed cluster. It watches the members, gives the votes to those
+ * that `wantedVoters` names, and removes learners that are gone.
  *
  * Invariant: it decides only when all earlier changes are applied, and only on what it has seen in
  * this term. It decides and appends a change in the same turn of the event loop.
  */
 export class Autopilot {
-  /** Identifies the changes of the autopilot, as the boot id of proposals does. */
+  /**
+   * The boot id in the autopilot's commands. It identifies them, like the boot id in the member's
+   * other proposals.
+   */
   readonly #bootId: number;
   #sequence = 0;
   #term = 0;
@@ -33,7 +36,10 @@ export class Autopilot {
    */
   #watchingSince = 0;
   #watchedAt = -Infinity;
-  /** The empty entry that was appended when the change with this description became due. */
+  /**
+   * The index of the empty entry that members must store to prove their health, and a description
+   * of the change for which it was appended. See `#haveProvedHealth`.
+   */
   #probe: { readonly change: string; readonly index: number } | null = null;
 
   constructor(
@@ -48,7 +54,7 @@ export class Autopilot {
   get hasVacancy(): boolean {
     const { consensus } = this.context;
     if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
-    // A learner that makes progress is about to be healthy.
+    // Count a learner that makes progress as healthy, because it soon will be.
     const members = this.#observe().map((member) =>
       member.isLearner && member.stalledFor < 1 ? { ...member, isHealthy: true } : member,
     );
@@ -92,8 +98,8 @@ export class Autopilot {
 
   #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
-    // A 0.3.0 member that becomes leader later would send the joint change to an outdated member,
-    // which cannot read it.
+    // Move no votes while a member runs 0.2.0, which cannot read a joint change. A 0.3.0 member
+    // that becomes leader later would send the entry to it.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
@@ -102,9 +108,9 @@ export class Autopilot {
   }
 
   /**
-   * Whether a majority of the present voters, and all of `wanted` that look healthy, have stored an
-   * entry since the change became due. A member that does not store it soon stops counting as
-   * healthy.
+   * Whether a majority of the current voters, and all members of `wanted` that look healthy, have
+   * stored an empty entry that was appended when the change became due. The wait is short, because
+   * a member that fails to store the entry soon no longer counts as healthy.
    */
   #haveProvedHealth(wanted: readonly ObservedMember[]): boolean {
     const { consensus } = this.context;

@@ -11,12 +11,15 @@ const MESSAGES = {
   remove: 'removed a learner',
 };
 
-/** On every member: logs, counts and passes on each automatic change that it applies. */
+/**
+ * Runs on every member. Logs and counts each automatic membership change that the member applies,
+ * and passes it to the `onMembershipChange` callback.
+ */
 export class ChangeReporter {
   readonly counts = { add: 0, promote: 0, demote: 0, remove: 0 };
   /** The member list before the change. It still has the name of a removed member. */
   #members: readonly MemberRecord[];
-  /** The setting that was logged last. */
+  /** The number of voters that was logged last. */
   #voters = 0;
 
   constructor(
@@ -42,7 +45,10 @@ export class ChangeReporter {
     }
   }
 
-  /** This also logs after each start, because the member's publication triggers it. */
+  /**
+   * Logs the cluster's number of voters when it changes. It is also logged once after each start,
+   * because this method runs when the member's publication is applied.
+   */
   #reportVoterCount(): void {
     const { kv, logger, selfManagement } = this.context;
     const { voters } = kv().settings;

@@ -11,9 +11,9 @@ import { currentVoterSettings } from './voter-count.js';
 import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
- * A member with a persistent directory stops without a hand-over when the leader has changed
- * nothing for this many election timeouts. Other members keep waiting, because their vote and their
- * data are lost when they stop.
+ * A member with a persistent directory stops without a hand-over when the leader has made no
+ * membership change for this many election timeouts. Members with a temporary directory keep
+ * waiting, because their vote and their data are lost when they stop.
  */
 const HAND_OVER_TIMEOUTS = 5;
 /** How often a member checks whether it has handed over, in ms. */
@@ -21,8 +21,8 @@ const HAND_OVER_POLL_MS = 20;
 
 /**
  * What each member does for a self-managed cluster. It announces in the member list that the
- * autopilot may manage it, and later that it stops. It changes no vote itself, but waits for the
- * leader's autopilot.
+ * autopilot may manage it, and later that it is stopping. The member changes no vote itself, but
+ * waits for the leader's autopilot to do so.
  *
  * Invariant: an announcement is a membership change, so the leader orders it with all others. A
  * learner that has applied the announcement of its stop will not get a vote.
@@ -63,8 +63,8 @@ export class SelfManagement {
   /**
    * Call this before `Member.stop`. Transfers the leadership and, in a self-managed cluster, also
    * gives up the vote. The member keeps serving during and after the hand-over. With
-   * `leavesOnStop`, the leader removes it when it has stopped. Never rejects, and gives up after
-   * MAX_HAND_OVER_MS. Later calls wait for the first.
+   * `leavesOnStop`, the leader removes the member after it has stopped. Never rejects, and gives up
+   * after MAX_HAND_OVER_MS. Later calls wait for the first.
    *
    * @param staysMember another process is expected to use the directory. With `leavesOnStop`, the
    *   member still gives up its vote, but the leader keeps it as a learner
@@ -89,8 +89,8 @@ export class SelfManagement {
   get #announcement(): Management | undefined {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
-    // The process that should restart this member may end too, so the member may stay in the
-    // cluster only as a learner.
+    // Announce the member as persistent only once it is a learner. The process that is expected to
+    // restart it may end too, and the cluster must not be left with a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -102,7 +102,7 @@ export class SelfManagement {
     return isSame && !this.#isAnnouncing;
   }
 
-  /** Never rejects. The caller repeats it. */
+  /** Makes one attempt to update the announcement. Never rejects; the caller tries again later. */
   async #announce(): Promise<void> {
     if (this.#isAnnouncing || this.#isAnnounced || !this.#own) return;
     const { memberId: id, logger } = this.context;
@@ -128,8 +128,9 @@ export class SelfManagement {
   }
 
   /**
-   * Voters that stop too early cost the cluster its majority, perhaps permanently. So the member
-   * keeps waiting while there is no leader, unless the processes of too many voters have ended.
+   * Waits until the autopilot has taken this member's vote away. A voter that stops too early can
+   * cost the cluster its majority, perhaps permanently. So the member keeps waiting even while
+   * there is no leader, unless so many voters' processes have ended that no majority is left.
    */
   async #waitForAutopilot({ leavesOnStop }: SelfManagementOptions): Promise<void> {
     const { clock, consensus, electionTimeoutMs, logger } = this.context;
@@ -165,16 +166,16 @@ export class SelfManagement {
   }
 
   /**
-   * A voter stays while the autopilot may still move a vote, even another member's vote, because
-   * each change needs a majority. Only the leader knows who is healthy, so this assumes that all
-   * are.
+   * Whether this member may stop now. A voter must stay while the autopilot may still move a vote,
+   * even another member's vote, because each change needs a majority. Only the leader knows which
+   * members are healthy, so this method assumes that all of them are.
    */
   #hasHandedOver(): boolean {
     const { consensus, members, memberId, lastApplied } = this.context;
     const { log, commitIndex, leaderId, isVoter, configuration } = consensus;
     if (this.#own === undefined) return true;
     if (!this.#isAnnounced || leaderId === null) return false;
-    // Its vote counts until the end of the joint change is committed.
+    // A demoted member's vote still counts until the end of the joint change is committed.
     if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
     if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
     const all = members().map((member) => assumeHealthy(member, member.id === leaderId));

@@ -6,8 +6,8 @@ import type { VoterSettings } from './wanted-voters.js';
  *
  * A cluster has no setting until all its initial members have started and published their options.
  * Until then this member's option applies, unless the current number of voters shows that the other
- * members have a different option. That number is off by one while a 0.3.0 leader moves a vote, and
- * is too low after replicas have left.
+ * members have a different option. The current number of voters is only a rough sign of that: it is
+ * off by one while a 0.3.0 leader moves a vote, and is too low after replicas have left.
  */
 export function currentVoterSettings({
   kv,

@@ -15,7 +15,10 @@ const ZONE_MAJORITY_AFTER = 600;
 /** A silent learner is removed after this time if it will not return. */
 const REMOVE_GONE_AFTER = 1;
 const REMOVE_TEMPORARY_AFTER = 30;
-/** Long enough for a machine to restart. */
+/**
+ * The delay before a learner with persistent data is removed. It is long enough for a machine to
+ * restart.
+ */
 const REMOVE_PERSISTENT_AFTER = 600;
 
 /** A member as the leader sees it. */
@@ -48,7 +51,8 @@ export function wantedVoters(
 ): ObservedMember[] {
   const present = members.filter(isVoter);
   const best = bestVoters(members, settings);
-  // If a zone with a majority fails, the cluster stays down even when all other zones are back.
+  // Wait longer before a change that gives one zone a majority of the votes. If that zone then
+  // failed, the cluster would be down even with all other zones running.
   const concentratesVotes =
     settings.knowsZones && best.length > 1 && hasZoneMajority(best) && !hasZoneMajority(present);
   if (concentratesVotes && mustWait(members, best, ZONE_MAJORITY_AFTER)) return present;
@@ -75,7 +79,8 @@ function bestVoters(
     const { isHealthy, isLearner, isLeader } = member;
     return [!isHealthy, isStopping(member), inZone.length, onHost.length, isLearner, !isLeader];
   };
-  // The number of voters should be odd, so an odd number grows only if there is room for two more.
+  // The number of voters should be odd. So add a voter to an odd number only if there is room for
+  // two more.
   while (wanted.length % 2 === 0 || wanted.length + 2 <= maxVoters) {
     const others = candidates.filter((member) => !wanted.includes(member));
     const [best] = others.sort((a, b) => compareLists(listDrawbacks(a), listDrawbacks(b)));
@@ -85,7 +90,7 @@ function bestVoters(
   return wanted;
 }
 
-/** Whether the leader should go from the present voters to `wanted` now. */
+/** Whether the leader should replace the current voters with `wanted` now. */
 export function isChangeDue(members: readonly ObservedMember[], wanted: ObservedMember[]): boolean {
   const voters = members.filter(isVoter);
   const canCommit = failureTolerance([voters, wanted], isHealthy) >= 0;
@@ -100,7 +105,7 @@ function mustWait(
   limit: number,
 ): boolean {
   const voters = members.filter(isVoter);
-  // A voter that is about to stop cannot wait for a failed voter to return.
+  // If a voter is about to stop, there is no time to wait for a failed voter to return.
   if (voters.some(isStopping)) return false;
   const mayReturn = (voter: ObservedMember) =>
     !voter.isHealthy && voter.unhealthyFor < limit && !hasReturned(voter, members);
@@ -129,8 +134,8 @@ export function removalReason(
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
-  // A learner that still replies gets the longest time, because it may be installing a large
-  // snapshot.
+  // A learner that makes no progress but still replies gets the longest delay, even if it is
+  // temporary, because it may be installing a large snapshot.
   const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
   if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
     return 'it has made no progress for a long time';
@@ -147,7 +152,10 @@ export function isStopping({ management }: MemberRecord): boolean {
   return management?.isStopping === true;
 }
 
-/** A voter that is down stays a candidate. A manually managed member keeps its role. */
+/**
+ * Whether the member may be chosen as a voter. A voter remains a candidate even while it is down. A
+ * manually managed learner is never a candidate.
+ */
 function isCandidate(member: ObservedMember): boolean {
   if (!member.isLearner) return !isLeaving(member);
   return member.management !== undefined && member.isHealthy && !isStopping(member);
@@ -174,7 +182,7 @@ function isHealthy(member: ObservedMember): boolean {
   return member.isHealthy;
 }
 
-/** The first element that differs decides. False comes before true. */
+/** Compares two lists by the first element in which they differ. False sorts before true. */
 function compareLists(a: readonly (number | boolean)[], b: typeof a): number {
   const place = a.findIndex((element, at) => element !== b[at]);
   return place < 0 ? 0 : Number(a[place]) - Number(b[place]);

@@ -1,15 +1,18 @@
 /**
  * Identifies the sequence of entries that a cluster has committed since it was bootstrapped,
- * restored or repaired. The cluster ID cannot do this, because the same flags always give the same
- * one. Two timelines have different entries with the same index and term, so their members must
- * never exchange messages.
+ * restored or repaired. The cluster ID cannot do this, because the same flags always produce the
+ * same cluster ID. Two timelines have different entries with the same index and term, so their
+ * members must never exchange messages.
  */
 export interface Timeline {
   /** Random. 0 until the member has applied the entry that sets it. */
   readonly id: bigint;
   /** A hash of the data that the cluster was restored from, or 0 if it was not restored. */
   readonly origin: bigint;
-  /** The member has no ID, no origin and no published incarnation, so it can adopt any timeline. */
+  /**
+   * Whether the member can adopt any timeline, because it has no timeline ID, no origin and no
+   * published incarnation yet.
+   */
   readonly isOpen: boolean;
   /** The IDs of the earlier timelines that repairs have replaced, starting with the parent. */
   readonly ancestors: readonly bigint[];
@@ -24,7 +27,7 @@ export interface ClusterIdentity {
 
 /** How a peer's cluster is related to this member's cluster. */
 export type Relation =
-  /** It is the same cluster. This member may stop because of what the peer says. */
+  /** It is the same cluster, so this member trusts the peer's claims even if they make it stop. */
   | 'same'
   /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
   | 'probablySame'
@@ -46,8 +49,8 @@ export function relate(own: ClusterIdentity, peer: ClusterIdentity): Relation {
     const isDifferent = haveIds ? ours.id !== theirs.id : ours.origin !== theirs.origin;
     if (isDifferent) return 'unrelated';
   }
-  // A restored member without an ID cannot be sure, because the same backup may have been restored
-  // before.
+  // A restored member that has no timeline ID yet cannot be sure that the cluster is the same. The
+  // peer may come from an earlier restore of the same backup, which has the same origin.
   const isNew = ours.id === 0n && ours.origin === 0n;
   return isNew || ours.id === theirs.id ? 'same' : 'probablySame';
 }

@@ -18,7 +18,7 @@ export class KnownMembers {
 
   constructor(
     private readonly context: MemberContext,
-    /** Keeps the list beside the log. */
+    /** Stores the member list beside the Raft log. */
     private readonly store: Pick<RaftStoreOnDisk, 'knownMembers' | 'saveKnownMembers'>,
     /** Stops the member. */
     private readonly fail: (error: unknown) => void,
@@ -43,8 +43,8 @@ export class KnownMembers {
     for (const { payload } of consensus.log.changesAfter(lastApplied())) {
       if (payload.length === 0) continue; // the end of a joint change
       const change = decodeMemberChange(decodeCommand(payload).request);
-      // A member keeps its old URLs until the update is committed. Otherwise it could not receive
-      // the entry.
+      // Ignore uncommitted updates of URLs. A member must be reached at its old URLs until the
+      // update is committed, or it could not receive the entry with that update.
       if (change.kind === 'add') peers.set(change.id, { id: change.id, peerURLs: change.peerURLs });
     }
     peers.delete(memberId);
@@ -65,8 +65,8 @@ export class KnownMembers {
   }
 
   /**
-   * Called when the Raft configuration may have changed. Removed members keep their addresses for
-   * some election timeouts, so that they learn of their removal.
+   * Called when the Raft configuration may have changed. The addresses of removed members are kept
+   * for a few election timeouts, so that those members can still be told of their removal.
    */
   refreshAddresses(): void {
     const { clock, electionTimeoutMs } = this.context;

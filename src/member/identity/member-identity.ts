@@ -37,12 +37,13 @@ type Store = Pick<
  * Therefore each incarnation of a member has a number and a random id, which the member publishes
  * to the cluster (runPublisher). When two members connect, each sends its own incarnation and the
  * latest incarnation that it knows of the other member. A member that learns of a later incarnation
- * of itself stops. A peer can be wrong, so only the member's own log stops it permanently.
+ * of itself stops. Because a peer can be wrong, the member records the refusal permanently only if
+ * its own log shows the later incarnation.
  *
- * The data directory records a number just before it is published. So the next incarnation of this
- * directory has a higher number than the cluster knows, and is accepted. An incarnation that was
- * not published does not count, so restarting an old directory repeatedly never brings it up to the
- * published number.
+ * The data directory records a number just before it is published. So the next incarnation that
+ * starts from this directory has a higher number than the cluster knows, and is accepted. An
+ * incarnation that was not published does not count, so restarting an old directory repeatedly
+ * never brings it up to the published number.
  */
 export class MemberIdentity implements ClusterIdentity {
   readonly clusterId: bigint;
@@ -50,7 +51,10 @@ export class MemberIdentity implements ClusterIdentity {
 
   constructor(
     private readonly context: MemberContext,
-    /** Keeps the records beside term and vote, so that they are lost together or not at all. */
+    /**
+     * Stores the incarnation and the timeline beside the term and the vote, so that they are lost
+     * together or not at all.
+     */
     private readonly store: Store,
     private readonly node: Pick<RaftNode, 'abstainDuring' | 'halt' | 'fail' | 'onDivergedCluster'>,
     private readonly knownMembers: KnownMembers,
@@ -107,7 +111,8 @@ export class MemberIdentity implements ClusterIdentity {
 
   /**
    * Connects to the peers, which then compare the incarnations. The member takes part in consensus
-   * when all have answered or cannot be reached. This does not delay its first election.
+   * only when every peer has answered or has proved unreachable. The calls time out before the
+   * member could start its first election, so they do not delay it.
    */
   connectToPeers(
     peerClient: PeerClient,
@@ -129,10 +134,10 @@ export class MemberIdentity implements ClusterIdentity {
   /**
    * The latest incarnation of `peer` that this member knows of.
    *
-   * Unapplied entries count too. After a crash, entries that the key space had not stored are
-   * applied again only when there is a leader, and this check decides who may elect that leader.
-   * The entries need not be committed, because the directory of a member records an incarnation
-   * before it is published.
+   * Unapplied entries count too. After a crash, the entries that were not flushed are applied again
+   * only once there is a leader. But their incarnations are needed before that, to decide who may
+   * take part in the election. Even uncommitted entries are safe to use, because a member records
+   * an incarnation in its data directory before it publishes it.
    */
   latestIncarnation(peer: bigint): Incarnation | undefined {
     const { consensus, lastApplied } = this.context;
@@ -173,8 +178,8 @@ export class MemberIdentity implements ClusterIdentity {
       return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
-      // If the peer still has a leader, its cluster is continuing without entries that this member
-      // has.
+      // If the peer has a leader anyway, its cluster is running without entries that this member
+      // has, so the two logs have diverged.
       if (peer.hasLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }
@@ -204,19 +209,22 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Stops the member, but records nothing. If the cluster has accepted this incarnation, the member
-   * stops only when the peer has a leader and it has none itself. Otherwise a single peer could
-   * stop a working majority during an election. The peer repeats its claim with each connection.
+   * Called when a peer claims to know a later incarnation of this member. Stops the member, but
+   * does not record the refusal on disk. If the cluster has accepted this incarnation, the member
+   * stops only if the peer has a leader and the member has none. Otherwise a single peer could stop
+   * a working majority during an election. Ignoring a claim is safe, because the peer repeats it
+   * with each connection.
    */
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs, kv, consensus } = this.context;
     if (this.isPublished) this.onDivergence(peer);
-    // A diverged peer knows only incarnations from a log that the cluster has abandoned.
+    // Ignore the claim of a diverged peer, whose incarnations come from a log that the cluster has
+    // abandoned.
     if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (consensus.hasActiveLeader() || !peerHasLeader)) return;
     this.node.halt();
-    // A daemon exits in `leave`. Wait until the peer has its answer, so that it logs the refusal
-    // too.
+    // A daemon exits in `leave`, so first give the answer time to reach the peer. The peer can then
+    // log the refusal too.
     void clock
       .sleep(heartbeatIntervalMs)
       .then(() => this.leave(refusalError(this.store.incarnations)));
@@ -231,9 +239,10 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Called when the cluster may know of another incarnation of this member. If so, the member
-   * stops. The refusal is recorded in the data directory, because the directory's next incarnation
-   * could otherwise be accepted with a higher number than the one that superseded it.
+   * Called when the cluster may know of another incarnation of this member. If that incarnation
+   * supersedes this one, the member stops. The refusal is recorded in the data directory, because
+   * the directory's next incarnation could otherwise be accepted with a higher number than the one
+   * that superseded it.
    */
   onMembers(): void {
     const { consensus, logger } = this.context;

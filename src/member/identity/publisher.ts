@@ -18,8 +18,8 @@ const STOP_POLL_MS = 50;
  * Before that it waits until this member has applied everything that is committed. So a member with
  * an emptied or old data directory, or one that reaches no majority, publishes nothing.
  *
- * It also sets the id of the timeline if there is none. That comes first, so that a data directory
- * that has recorded an incarnation knows its timeline.
+ * If the timeline has no id yet, it sets one before publishing. As a result, every data directory
+ * that has recorded an incarnation also knows its timeline.
  */
 export async function runPublisher(
   context: MemberContext,
@@ -42,7 +42,8 @@ export async function runPublisher(
   };
 
   while (!consensus.isStopped && !identity.isPublished) {
-    // A member that has joined must receive the log first.
+    // A member that has just joined cannot publish until it has received enough of the log to find
+    // itself in the member list.
     if (kv().member(memberId)) {
       const err = await attempt();
       if (err === null) return;

@@ -20,9 +20,9 @@ const MAX_CHECKPOINTS = 1000;
  * Records the remaining time of long leases in the log, so that they expire even if the leader
  * keeps changing (docs/decisions/0020). Only the Lessor of a leader calls it.
  *
- * Invariant: when `clear` returns true, the lease has no checkpoint, and gets none that was
- * measured earlier. This relies on two facts: a leader appends its own proposals in their order,
- * and a checkpoint has no effect in another term.
+ * Invariant: when `clear` returns true, the lease has no checkpoint, and no checkpoint that was
+ * measured earlier can still be applied to it. This relies on two facts: a leader appends its own
+ * proposals in their order, and a checkpoint has no effect in another term.
  */
 export class Checkpoints {
   readonly #intervalMs: number;
@@ -30,7 +30,7 @@ export class Checkpoints {
   /** Clock readings (ms). */
   #termBegunAt = 0;
   #nextScanAt = 0;
-  /** The leases that the current scan has not reached yet. Null: between two scans. */
+  /** The leases that the current scan has not reached yet, or null between two scans. */
   #unscanned: Iterator<StoredLease> | null = null;
   #isRecording = false;
   /** Leases for which a checkpoint was proposed, whatever the outcome, and not cleared since. */
@@ -113,9 +113,10 @@ export class Checkpoints {
     if (lease.expiresAt <= now || this.#clearing.has(lease)) return false;
     const maxUnrecordedMs = Math.min(
       MAX_UNRECORDED_INTERVALS * this.#intervalMs,
-      // Clients renew after a third of the TTL, so their leases need no checkpoints.
+      // Clients renew after a third of the TTL, so a lease that is renewed regularly never reaches
+      // this threshold and gets no checkpoint.
       ttlMs / 2,
-      // A new leader records often, because the next election may follow soon.
+      // A new leader takes checkpoints more often, because the next election may follow soon.
       (now - this.#termBegunAt) / 4,
     );
     return 1000 * (recordedSeconds(lease) - secondsLeft(lease, now)) >= maxUnrecordedMs;

@@ -65,13 +65,14 @@ export class Leases {
   /**
    * Creates a lease. Fails with KV_LEASE_EXISTS or KV_LEASE_TTL_TOO_LARGE.
    *
-   * @param id 0n: the member chooses one
+   * @param id the id of the new lease, or 0n to let the member choose one
    */
   async grant(ttlSeconds: number, id: LeaseId, call: RequestContext = {}): Promise<LeaseGranted> {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // The state machine rejects a TTL that is too large, because it must check for alarms first.
+    // Do not reject a TTL that is too large here. The state machine does that, because an active
+    // alarm must be reported first.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
@@ -93,7 +94,8 @@ export class Leases {
     const permissions = kv.permissionsFor(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
-    // Only root may renew the lease of a restore, because writes are refused while it exists.
+    // Only root may renew the lease of a restore, because writes are refused while that lease
+    // exists.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
@@ -209,7 +211,8 @@ export class Leases {
 
   #send(): void {
     const { consensus } = this.context;
-    // Without a leader, encoding all requests ten times per second would delay the election.
+    // Send nothing while there is no leader. Encoding all pending requests ten times per second
+    // would only delay the election.
     if (this.#unsent.length === 0 || consensus.leaderId === null) return;
     const batch = this.#unsent.filter((pending) => this.#pending.has(pending));
     this.#unsent = [];
@@ -247,8 +250,9 @@ export class Leases {
   }
 
   /**
-   * A positive random number, as in etcd. It always has 16 hexadecimal digits, by which the recipes
-   * recognise the key of a leader that has changed its lease.
+   * A positive random number, as in etcd. It always has 16 hexadecimal digits, because the recipes
+   * recognise a key that is named after a lease by the length of the id, even if the key has since
+   * moved to another lease.
    */
   #randomId(): LeaseId {
     const { random } = this.context;

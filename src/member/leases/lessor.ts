@@ -86,9 +86,10 @@ export class Lessor {
   }
 
   /**
-   * As in etcd, clients can renew their leases while a large command is applied. But an entry that
-   * is still to be applied here may grant or end the lease, and a follower may already have
-   * acknowledged that entry to a client.
+   * Whether all requests are renewals that can be answered before the entries up to `readIndex` are
+   * applied. As in etcd, this lets clients renew their leases while a large command is applied. It
+   * is not allowed if an unapplied entry may grant or end one of the leases, because a follower may
+   * already have acknowledged that entry to a client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;
@@ -108,7 +109,8 @@ export class Lessor {
       const lease = kv().leases.find(id);
       if (lease === undefined) return isRenewal ? 0 : -1;
       if (!isRenewal) return Math.max(0, Math.floor((lease.expiresAt - now) / 1000));
-      // If this leader is replaced before the lease is removed, it continues to exist.
+      // Do not report the lease as expired yet: it survives if the leader changes before it is
+      // revoked.
       if (lease.expiresAt <= now) return ASK_AGAIN;
       this.start(lease);
       if (!this.checkpoints.clear(lease)) return ASK_AGAIN;

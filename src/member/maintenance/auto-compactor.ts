@@ -76,7 +76,8 @@ export class AutoCompactor {
 }
 
 /**
- * A tenth of the retention and at most six minutes. Longer if there would be more than MAX_SAMPLES.
+ * The interval between two samples: a tenth of the retention, but at most six minutes. The interval
+ * is longer if the retention would otherwise need more than MAX_SAMPLES samples.
  */
 function intervalMs(retentionMs: number): number {
   return Math.max(Math.min(retentionMs, HOUR_MS) / 10, retentionMs / MAX_SAMPLES);

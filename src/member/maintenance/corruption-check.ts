@@ -18,15 +18,15 @@ const MAX_TRIES = 10;
 const UNKNOWN_MEMBER = 0n;
 
 /**
- * Limited because a caller on the peer port chooses its own id, and so could raise any number of
- * alarms.
+ * The maximum number of DIVERGED alarms. A caller on the peer port chooses its own id, so without a
+ * limit it could raise any number of alarms.
  */
 const MAX_DIVERGED_ALARMS = 32;
 
 /**
- * On the leader: periodically compares the key spaces of all members, and raises the alarm CORRUPT
- * for those that differ from a majority. Only a user can clear it. On all members: answers the
- * requests of a leader that compares.
+ * The leader periodically compares the key spaces of all members, and raises the alarm CORRUPT for
+ * those that differ from a majority. Only a user can clear the alarm. On every member, this class
+ * also answers the leader's requests for hashes.
  */
 export class CorruptionChecker {
   #comparedAt: number;

@@ -14,7 +14,7 @@ import type { SpaceReclaimer } from '../space/space-reclaimer.js';
 
 /** Handles the requests of operators: alarms, hashes, compaction and defragmentation. */
 export class Maintenance {
-  /** The durations in seconds, with the buckets of etcd's metrics. */
+  /** How long defragmentations took, in seconds, with the buckets of etcd's metrics. */
   readonly defragmentations = new Histogram(exponentialBounds(0.1, 2, 13));
   #defragmentation: Promise<void> | null = null;
 
@@ -47,7 +47,10 @@ export class Maintenance {
     return this.context.kv().alarms.list(type);
   }
 
-  /** Present during the alarm RESTORED. */
+  /**
+   * Describes the automatic restore that raised the alarm RESTORED. Present only while that alarm
+   * is active.
+   */
   get automaticRestore() {
     return this.context.kv().alarms.automaticRestore;
   }
@@ -81,8 +84,8 @@ export class Maintenance {
   }
 
   /**
-   * Rejects with KV_NO_SPACE if the disk has too little free space for it. A call during a
-   * defragmentation waits for that defragmentation.
+   * Defragments the key space. Rejects with KV_NO_SPACE if the disk has too little free space. If a
+   * defragmentation is already running, waits for it instead of starting another.
    */
   defragment(): Promise<void> {
     return (this.#defragmentation ??= this.#defragment().finally(

@@ -61,8 +61,8 @@ export class Membership {
 
   /**
    * Changes the members of the cluster, and resolves to the new list. The leader checks first
-   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or as a write
-   * does.
+   * whether the cluster would keep its majority. Rejects with one of CHANGE_REFUSALS, or with any
+   * error that a write can fail with.
    */
   async change(
     change: MemberChange,
@@ -98,7 +98,8 @@ export class Membership {
         'this member has not received the data of the cluster yet',
       );
     }
-    // Until its first start, the replica has no data that would be worth waiting for.
+    // Add the replica as temporary. Until its first start it has no data, so the leader need not
+    // wait long before removing it if it disappears.
     const management = { isTemporary: true, isStopping: false };
     const reason = 'it has asked to join';
     try {
@@ -162,8 +163,8 @@ export class Membership {
   }
 
   /**
-   * Sends a change to the leader until there is a response. Does not wait for its commit; the
-   * pending proposal does.
+   * Sends a change to the leader until there is a response. Does not wait until the change is
+   * committed, because its entry in PendingProposals tracks that.
    */
   async #repeatUntilAnswered(
     sequence: number,
@@ -223,8 +224,8 @@ export class Membership {
         if (!error) pending.settle(sequence, null);
       });
     } else if (!isRepeated) {
-      // If the request was repeated, another copy of the entry may be committed although this one
-      // is lost.
+      // Report the position only for a request that was sent once. A repeated request may have
+      // several entries, so the loss of this entry would not prove that the change was lost.
       pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
   }

@@ -40,7 +40,7 @@ export type ChangeAnswer =
 
 /** How often a leader checks whether it can append the next change, in ms. */
 const POLL_MS = 20;
-/** Changes that may wait at a leader. */
+/** The maximum number of changes that may wait in a leader's queue. */
 export const MAX_WAITING_CHANGES = 100;
 /**
  * The number of outcomes that a leader keeps for repeated requests, and of applied changes that a
@@ -58,10 +58,10 @@ export const MAX_MANAGED_LEARNERS = 32;
 /**
  * The leader's queue of membership changes.
  *
- * Invariant: a change is checked against the members that are in force. For this, the queue appends
- * one change after the other, each after the one before was applied here, and checks and appends it
- * in the same turn of the event loop. A request that is repeated in the same term gets the same
- * answer. While the autopilot moves votes, the queue waits.
+ * Invariant: a change is checked against the members that are in force. To ensure this, the queue
+ * appends a change only after the previous one was applied here, and it checks and appends each
+ * change in the same turn of the event loop. A request that is repeated in the same term gets the
+ * same answer. While the autopilot moves votes, the queue waits.
  */
 export class ReconfigurationQueue {
   #term = 0;
@@ -69,7 +69,7 @@ export class ReconfigurationQueue {
   readonly #waiting = new Set<MemberChange>();
   /** Settles when the newest request in the queue has its answer. */
   #last: Promise<unknown> = Promise.resolve();
-  /** The names of changes that were applied here. */
+  /** The keys (see `changeKey`) of the changes that were applied here. */
   readonly #applied = new Set<string>();
 
   constructor(
@@ -141,7 +141,10 @@ export class ReconfigurationQueue {
     return null;
   }
 
-  /** Consensus accepts a change, and the state machine has applied the one before. */
+  /**
+   * Whether Raft accepts a membership change now, and the state machine has applied the previous
+   * one.
+   */
   get canAppend(): boolean {
     const { consensus, lastApplied } = this.context;
     return (
@@ -152,7 +155,8 @@ export class ReconfigurationQueue {
   }
 
   /**
-   * Returns null while the answer depends on members that look healthy but have not proved it yet.
+   * Checks a change and appends it if it is allowed. Returns null while the answer depends on
+   * members that look healthy, but have not yet proved their health by storing a new entry.
    *
    * @param emptyIndex the index of the empty entry that they must store as proof, or null if it is
    *   not appended yet
@@ -225,31 +229,37 @@ export function checkReconfiguration(
   const target =
     change.kind === 'moveVotes' ? undefined : members.find(({ id }) => id === change.id);
   if (change.kind === 'promote') {
-    // The leader still sends the log to a member that was just removed, but that one cannot be
-    // promoted.
+    // Check the member list first. The leader still sends the log to a member that was just
+    // removed, so that member may look in sync, but it cannot be promoted.
     if (!target) return 'MEMBER_NOT_FOUND';
     const matchIndex = view.peerMatchIndex(change.id) ?? Infinity;
     const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
-    // A learner stops as soon as it has announced its stop.
+    // Do not promote a learner that has announced its stop, because it will stop without waiting
+    // any longer.
     if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;
 
   const voters = members.filter(isVoter);
-  // With one more voter, the present voters must form a majority by themselves, so that writes need
-  // not wait for the new one. A single voter is exempt, because it cannot.
+  // After a voter is added, the existing voters must still form a majority by themselves, so that
+  // writes need not wait for the new one. A cluster with a single voter is exempt, because one
+  // voter is never a majority of two.
   const largerMajority = majoritySize(voters.length + 1);
   const needed = Math.min(largerMajority, voters.length);
   switch (change.kind) {
     case 'add':
-      // A self-managed cluster needs new learners most when a voter is down.
+      // Always allow a self-managed cluster to add a learner, because it needs one most when a
+      // voter is down.
       if (change.management && change.isLearner) return null;
-      // A learner needs the healthy voters too, because it will be promoted.
+      // Adding a learner requires as many healthy voters as adding a voter, because the learner
+      // will be promoted later.
       return checkVoters(voters, view, { started: change.isLearner ? 0 : needed, healthy: needed });
     case 'promote': {
-      // The learner has started, or it would not be in sync.
+      // Require one started voter fewer, because the learner counts as started. Otherwise it would
+      // not be in sync.
       const started = largerMajority - 1;
-      // A later check refuses to promote a member that is not a learner.
+      // Skip the health check if the member is not a learner, because a later check refuses that
+      // with a more specific error.
       if (!target?.isLearner) return checkVoters(voters, view, { started, healthy: 0 });
       const refusal = checkVoters(voters, view, { started, healthy: needed });
       return refusal ?? (view.isHealthy(change.id) ? null : 'MEMBER_UNHEALTHY');
@@ -312,7 +322,10 @@ export function toMemberRecords({ voters, learners }: Configuration): MemberReco
   }));
 }
 
-/** Whether an earlier attempt has already made this change. No id is used twice. */
+/**
+ * Whether an earlier attempt has already made this change. The member list shows this reliably,
+ * because no member id is ever reused.
+ */
 function isAlreadyApplied(change: MemberChange, { members, removed }: MemberList): boolean {
   if (change.kind === 'moveVotes') return false; // it is never repeated
   const known = members.find(({ id }) => id === change.id);

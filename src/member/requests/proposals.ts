@@ -19,9 +19,12 @@ interface Pending {
    * leader failed.
    */
   readonly term: number;
-  /** The term of the leader that has, or may have, appended it; 0: not sent yet. */
+  /**
+   * The term of the leader that has appended the proposal, or may have. 0 if it has not been sent
+   * yet.
+   */
   sentTerm: number;
-  /** Null: it is never sent again. */
+  /** Sends the proposal again. Null if it must not be sent again. */
   resend: (() => void) | null;
 }
 
@@ -39,7 +42,10 @@ export class PendingProposals {
   failed = 0;
   #nextSequence = 1;
   readonly #pending = new SeededMap<number, Pending>();
-  /** Commands with a lower sequence may be part of an installed snapshot. */
+  /**
+   * A command with a lower sequence may have been applied as part of an installed snapshot, without
+   * this member seeing its entry.
+   */
   #unseenBefore = 0;
   /** The term of the last applied entry. */
   #appliedTerm = 0;
@@ -90,7 +96,8 @@ export class PendingProposals {
   }
 
   /**
-   * Called when a snapshot was installed. It is unknown whether it contains the pending proposals.
+   * Called when a snapshot was installed. The member cannot tell whether the snapshot includes the
+   * pending proposals.
    */
   onSnapshot(): void {
     this.#unseenBefore = this.#nextSequence;

@@ -17,13 +17,14 @@ import { requestMetricName, type RequestDurations } from './request-durations.js
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
 /**
- * Writes of unauthenticated clients weigh more, because any user could also connect without
- * credentials.
+ * Admission control multiplies the weight of a write from an unauthenticated client by this factor.
+ * Otherwise any user could get around their share by also connecting without credentials.
  */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The fraction of the leader's limit that one member's writes can use. This makes members slow down
- * their busiest callers before the leader, which cannot tell callers apart, rejects any write.
+ * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
+ * makes members slow down their busiest callers before the leader, which cannot tell callers apart,
+ * rejects any write.
  */
 const LOG_PART = 1 / 4;
 
@@ -72,8 +73,8 @@ export class Proposer {
     // Other members accept a change of users and roles only if it names a user
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    // The revision is taken before the write waits, so that the write is rejected if users change
-    // in the meantime.
+    // Read the auth revision before the write waits for admission, so that the write is rejected if
+    // users or roles change in the meantime.
     const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
     const start = (leave: Leave): void => {
@@ -107,8 +108,8 @@ export class Proposer {
   #refuse(error: KvError | MemberError, done: Done<KvResult>): void {
     this.#refused++;
     const refuse = () => this.context.clock.defer(() => done(error));
-    // As in etcd, this error waits for the alarm, so that the client can see the alarm afterwards.
-    // See afterChange for the exceptions.
+    // As in etcd, delay KV_NO_SPACE until the alarm is raised, so that the client sees the alarm if
+    // it checks afterwards. See afterChange for the exceptions.
     if (error.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
     else refuse();
   }

@@ -18,15 +18,19 @@ import type { MemberContext } from '../context.js';
 import { MemberError, stoppedError } from '../errors.js';
 import type { RequestDurations } from './request-durations.js';
 
-/** Read indexes that take longer are counted as slow, in ms. etcd retries after this time. */
+/**
+ * A request for a read index that takes longer than this (ms) is counted as slow. etcd retries the
+ * request after this time.
+ */
 const SLOW_READ_INDEX_MS = 500;
 
 /**
  * Linearizable reads: waits for a read index, and until the state machine has applied it (Raft
  * dissertation, 6.4).
  *
- * Invariant: a read that has passed sees every write that any member acknowledged before the read
- * began. It relies on no clock, because a majority confirms the leader after the read has begun.
+ * Invariant: a read that has passed the barrier sees every write that any member acknowledged
+ * before the read began. It relies on no clock, because a majority confirms the leader after the
+ * read has begun.
  */
 export class ReadBarrier {
   /** Counters for the metrics. */
@@ -48,7 +52,7 @@ export class ReadBarrier {
    *
    * @param canSkipApply called when a majority has confirmed the leader, if entries up to
    *   `readIndex` are not applied yet. It returns true if the caller does not need them
-   * @param call receives the times of the two waits
+   * @param call receives the times at which the leader was confirmed and the entries were applied
    * @param begunAt clock reading (ms), if the caller has one
    */
   pass(
@@ -164,7 +168,7 @@ export class Queries {
 
   /**
    * Runs an arbitrary read of the applied state in steps, with the same limits as range reads.
-   * `read` may be started twice.
+   * `read` may be called again from the start, if the first attempt is discarded.
    */
   inSteps(
     call: RequestContext,
@@ -208,8 +212,9 @@ export class Queries {
   }
 
   /**
-   * Without a leader, confirmation takes seconds. A cancelled request must not stay in memory that
-   * long, so on cancellation `onEnd` is called early, with undefined.
+   * Waits until the read is linearizable. Without a leader this takes seconds, and a cancelled
+   * request must not stay in memory that long. So on cancellation, `onEnd` is called early, with
+   * undefined.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;
@@ -217,7 +222,10 @@ export class Queries {
     this.barrier.pass(call.budget?.untilCancelled(end) ?? end, undefined, call, now);
   }
 
-  /** The entries that a read has waited for may have revoked its token. */
+  /**
+   * Wraps `onEnd` so that the read fails if its token is no longer valid. The entries that the read
+   * has waited for may have revoked the token.
+   */
   #unlessRevoked(isRevoked: () => boolean, onEnd: OnConfirmed): OnConfirmed {
     const before = this.context.kv().auth.revision;
     return (error) => {
@@ -237,7 +245,10 @@ export class Queries {
     });
   }
 
-  /** Runs the first step of a list when it is admitted and its turn has come. */
+  /**
+   * Runs the first step of a range read, once admission control has admitted it and the scheduler
+   * gives it a turn.
+   */
   #run(call: RequestContext, done: Done<never>, step: () => void): void {
     const { clock, scheduler, admission } = this.context;
     const start = (leave: Leave): void =>
@@ -250,9 +261,10 @@ export class Queries {
   }
 
   /**
-   * Most reads finish in this step. It discards the result if the memory budget has no room for it.
-   * The step has no time limit, because otherwise a garbage collection could make a small read wait
-   * behind the long ones.
+   * Runs the first step of a read, which is enough for most reads. If the memory budget has no room
+   * for the result, the result is discarded and the read is repeated later. The step has no time
+   * limit, because a garbage collection could otherwise end it early, and a small read would then
+   * have to wait behind the long ones.
    */
   #firstStep(
     call: RequestContext,
@@ -280,8 +292,8 @@ export class Queries {
   }
 
   /**
-   * Starts a read that needs several steps, once few others are in flight and their results have
-   * been received.
+   * Starts a read that needs several steps. It waits until few other such reads are in flight, and
+   * until clients have received the earlier results.
    */
   #beginLong(call: RequestContext, done: Done<KvResult>, open: OpenRead): void {
     const { budget = MEMBER_BUDGET } = call;

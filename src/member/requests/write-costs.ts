@@ -6,7 +6,7 @@ import type { Write, WriteCost } from '../../kv/txn-cost.js';
 import type { RequestOp } from '../../rpc/generated/etcdserverpb.js';
 import type { KvReader } from '../context.js';
 
-/** Any one of these costs is enough to fill the write lane. */
+/** A write that reaches any one of these costs fills the whole write lane of admission control. */
 const FULL_COPIED_BYTES = 128 * 1024 * 1024;
 const FULL_READ_BYTES = 1024 * 1024 * 1024;
 const FULL_VISITED_KEYS = 10_000_000;
@@ -22,8 +22,9 @@ export function estimateCost(
   if (!write) return NO_COST;
   const cost = kv.costOf(write);
   if (cost.refusal === null && weighWrite(cost) === 1) return cost;
-  // The cost would reveal the size of keys to a caller without permission. The write is not denied
-  // here, because this member may lag, so permissions are enforced when it is applied.
+  // Report no cost for a caller without permission, because the cost would reveal the size of keys.
+  // Do not deny the write here, because this member's users and roles may be outdated. Permissions
+  // are enforced when the write is applied.
   return isPermitted(kv, write, caller) ? cost : NO_COST;
 }
 
@@ -42,7 +43,10 @@ export function weighWrite(cost: WriteCost, sizePart = 0): number {
   return Math.max(1, Math.round(part * MAX_WEIGHT));
 }
 
-/** Whether a write must not wait behind puts. A lock is released by deleting its key. */
+/**
+ * Whether a write must not wait behind puts. This includes the deletion of a single key, because
+ * that is how a lock is released.
+ */
 export function isUrgent(kind: CommandKind, write: Write | undefined): boolean {
   if (!write) return kind !== CommandKind.put && kind !== CommandKind.leaseGrant;
   if ('compare' in write) return !write.success.some(isOrdinary) && !write.failure.some(isOrdinary);

@@ -22,8 +22,8 @@ const TIMEOUTS_UNTIL_DOWN = 10;
 /**
  * Measures the disk of this member. If free space is below the reserve, the member logs a warning,
  * and asks the other voters whether they have enough space. If they are a majority without this
- * member, it stops before a write fails. Otherwise the cluster needs this member, and NoSpaceAlarm
- * rejects writes.
+ * member, this member stops before one of its disk writes fails. Otherwise the cluster needs this
+ * member, and NoSpaceAlarm rejects writes.
  *
  * Invariant: it stops the member only if a majority of all voters, not counting this member, has
  * answered in the same step that it has space. A voter that does not answer never counts as having
@@ -39,8 +39,8 @@ export class DiskSpace {
   #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
-   * The clock reading (ms) since which too few voters have responded. Null if enough respond, or if
-   * it does not matter.
+   * The clock reading (ms) since which this member has needed to stop for lack of space, but too
+   * few voters have answered that they have space. Null otherwise, and while there is no leader.
    */
   #silentSince: number | null = null;
 
@@ -56,8 +56,9 @@ export class DiskSpace {
   ) {}
 
   /**
-   * The size of the key space's files plus the records added since the last measurement. That
-   * measurement can be seconds old, which is enough time for a new member to receive all data.
+   * The size of the key space's files plus the records added since the last measurement. The
+   * measurement alone is not enough, because it can be seconds old, and in that time a new member
+   * can receive all its data.
    */
   get dbSizeBytes(): number {
     return this.#fileBytes + Math.max(0, this.context.kv().bytes - this.#measuredRecordBytes);
@@ -96,7 +97,8 @@ export class DiskSpace {
     const { configuration } = consensus;
     const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
-    // Without a leader, this member may be partitioned itself.
+    // Count the time for which voters are silent only while there is a leader. Without one, it may
+    // be this member that is cut off.
     const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
     const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;
@@ -104,8 +106,8 @@ export class DiskSpace {
       answers.some(({ voter, hasSpace }) => voter === id && hasSpace !== false);
     this.#lacksMajority = areDown || !hasQuorum(configuration, mayHaveSpace);
     if (!isExhausted || !canLeave || consensus.isStopped) return;
-    // Update the alarm first. Otherwise this member's alarm would block all puts until the leader
-    // counts the member as down.
+    // Clear this member's alarm before it stops. Otherwise the alarm would block all puts until the
+    // leader counts the member as down.
     await this.updateAlarm();
     if (consensus.isStopped) return;
     await transferToBest(this.context, this.node, (peer) => withSpace.includes(peer));
@@ -131,7 +133,7 @@ export class DiskSpace {
     if (wasLow && !this.isLow) logger.info(fields, 'disk has enough free space again');
   }
 
-  /** Null: no response. */
+  /** Asks a voter whether it has enough disk space. Returns null if it does not respond. */
   async #ask(voter: MemberId): Promise<boolean | null> {
     const { memberId, electionTimeoutMs, peerClient } = this.context;
     const request = { case: 'diskSpace', value: {} } as const;

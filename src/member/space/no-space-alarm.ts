@@ -39,7 +39,9 @@ const MAX_WAITING_WRITES = 16;
  * raised automatically, never alarms that a user raised.
  */
 export class NoSpaceAlarm {
-  /** Callbacks that wait for the current change of an alarm; null: no change is in progress. */
+  /**
+   * Callbacks that wait for the current change of an alarm, or null if no change is in progress.
+   */
   #waiting: (() => void)[] | null = null;
   /** Size of the writes that were accepted since the free space was measured. */
   #acceptedBytes = 0;
@@ -66,7 +68,8 @@ export class NoSpaceAlarm {
     const fits = fitsDisk && (kind === CommandKind.restore || this.#shortage(1, cost) === null);
     if (fits || !takesSpace(kind, request)) return null;
     this.#acceptedBytes -= cost;
-    // A single write that does not fit is no reason for an alarm.
+    // Raise the alarm only if the member is close to a limit even without this write. A single
+    // write that is too large is no reason for an alarm.
     this.#raiseAbove(CLEAR_BELOW);
     return noSpace();
   }
@@ -93,7 +96,10 @@ export class NoSpaceAlarm {
     if (isRaised && this.#shortage(CLEAR_BELOW) === null) this.#set(AlarmAction.deactivate);
   }
 
-  /** Like `step`, but waits for an earlier change and for its own. Never rejects. */
+  /**
+   * Like `step`, but first waits for any alarm change in progress, and then for the change that it
+   * makes itself. Never rejects.
+   */
   async update(): Promise<void> {
     const changed = () => new Promise<void>((resolve) => this.afterChange(resolve));
     await changed();
@@ -124,8 +130,9 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * A member that was removed or is down cannot clear its own alarm. Writes do not need its disk,
-   * and the other members raise their own alarms.
+   * Clears the alarms of members that were removed or are down, because they cannot do so
+   * themselves. This is safe, because writes do not need their disks, and the other members raise
+   * their own alarms.
    */
   #clearForMembersDown(): void {
     const { kv, consensus, clock, memberId, electionTimeoutMs } = this.context;
@@ -138,8 +145,8 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * The change is dropped if there is no leader within an election timeout, because its reason may
-   * no longer hold by then.
+   * Proposes to raise or clear an alarm. The proposal is dropped if there is no leader within an
+   * election timeout, because the reason for it may no longer hold by then.
    */
   #set(
     action: number,

@@ -3,8 +3,8 @@ import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
 /**
- * A view that is being read may retain removed data up to the size of its own data plus this many
- * bytes.
+ * An open view prevents LevelDB from freeing removed data. The retained data may be as large as the
+ * view's own data plus this many bytes.
  */
 const KEPT_BYTES = 64 * MIB;
 /** The bytes that a view may retain when its reader has stalled or the disk is almost full. */
@@ -36,7 +36,7 @@ export class OpenView {
     this.#idleSince = Infinity;
   }
 
-  /** Closes the view if it keeps too much. Called periodically. */
+  /** Closes the view if it retains too much removed data. Called periodically. */
   async limit(now: number, isDiskLow: boolean): Promise<void> {
     this.#idleSince = Math.min(this.#idleSince, now);
     const isStalled = now - this.#idleSince >= STALLED_AFTER_MS;
@@ -59,7 +59,10 @@ export class OpenView {
  * was opened. So the member tracks its views and limits what they retain.
  */
 export class OpenViews extends Set<OpenView> {
-  /** The last compaction whose space is not retained by any view. Infinity if there is no view. */
+  /**
+   * The revision of the last compaction whose removed data no open view retains, or Infinity if no
+   * view is open.
+   */
   get compaction(): number {
     return Math.min(...Array.from(this, (view) => view.compaction));
   }

@@ -17,13 +17,16 @@ const MIN_GARBAGE_PART = 0.25;
  * of the free disk space.
  */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
-/** A step writes no more than the data in use, plus this much for the latest writes. */
+/**
+ * A step is assumed to need free space for at most the data in use, plus this many bytes for the
+ * latest writes.
+ */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
  * Returns the space of compacted history to the file system (docs/decisions/0017). It compares the
- * files with the data in use, part by part, and rewrites the parts with much garbage. It stores
- * nothing, so after a restart it finds what is left.
+ * files with the data in use, part by part, and rewrites the parts with much garbage. It does not
+ * save its progress, because after a restart the same comparison finds the remaining garbage.
  *
  * Invariant: at most one step runs at a time, and it begins only if the disk was just found to have
  * the free space that it needs.
@@ -65,7 +68,8 @@ export class SpaceReclaimer {
     const compaction = Math.min(kv.compaction.flushed, views.compaction);
     if (this.#done?.kv === kv && compaction <= this.#done.compaction) return false;
     const hasGarbage = await this.#hasGarbage();
-    // A restore leaves the removed blocks of its backup behind.
+    // After a restore, rewrite the other tables too, because the deleted blocks of the uploaded
+    // backup still take space there.
     const isRestored = this.#done?.kv !== kv && kv.timeline.restores.length > 0;
     if (hasGarbage && !(await this.#rewrite(MIN_GARBAGE_PART, isRestored))) return false;
     this.#done = { kv, compaction };
@@ -73,8 +77,9 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Whether a pass is worth its cost. A pass begins by writing a table, which LevelDB then merges
-   * with every file that the table deletes records from.
+   * Whether there is enough garbage to justify a pass. Even a pass that finds little is expensive,
+   * because it begins by writing a LevelDB table file, which LevelDB then merges with every file
+   * that holds records deleted by that table.
    */
   async #hasGarbage(): Promise<boolean> {
     const fileBytes = await this.keySpace.sizeBytes();

@@ -53,7 +53,11 @@ export function checkCluster(cluster: Cluster): Finding[] {
   return checks.flatMap((check) => [...check(cluster)]);
 }
 
-/** The member that has applied the most knows the alarms best, unless it has another leader. */
+/**
+ * Returns the status of the member that knows the alarms best, which is the one that has applied
+ * the most entries. Healthy members are preferred, because an unhealthy one may follow a different
+ * leader.
+ */
 function bestInformed(reports: readonly Report[]): MemberStatus | undefined {
   return reports.toSorted(
     (a, b) =>
@@ -134,12 +138,16 @@ function* backups({ reports }: Reports): Generator<Finding> {
   }
 }
 
-/** Without a majority, no member can be replaced or removed, and the summary has the remedy. */
+/**
+ * Reports the problems of individual members. Reports none without a majority, because no member
+ * can be replaced or removed then, and the summary already gives the remedy.
+ */
 function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Finding> {
   if (!hasMajority) return;
   const best = bestInformed(reports);
   for (const member of members) {
-    // A restart would not help a member that has diverged. Its alarm has the remedy.
+    // Skip a member that has diverged. The usual advice to restart it would not help, and the
+    // finding for its alarm gives the right remedy.
     if (best?.divergedIds.includes(member.id)) continue;
     const problem = memberProblem(member, best?.appliedIndex ?? 0);
     if (problem) yield problem;
@@ -153,7 +161,8 @@ function memberProblem(member: DescribedMember, appliedIndex: number): Finding |
   const isSelfManaged = phase !== '';
   if (status === undefined) {
     if (!isLearner) return report(isSelfManaged ? 'REPLICA_DOWN' : 'VOTER_DOWN', 'does not answer');
-    // The learners of a self-managed cluster come and go with each deploy.
+    // In a self-managed cluster, a silent learner is reported only if it should be running, because
+    // learners come and go with each deployment.
     return isSelfManaged && phase !== 'running' ? null : report('LEARNER_DOWN', 'does not answer');
   }
   if (status.leaderId === 0n) {
@@ -195,8 +204,9 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
 }
 
 /**
- * Without `--zone`, members are grouped by host. That adds nothing to the summary if there is only
- * one host, or if no host has more than one voter.
+ * Reports whether the cluster survives the loss of each zone. Without `--zone`, members are grouped
+ * by host, and the report is omitted if there is only one host or if no host has more than one
+ * voter, because it would add nothing to the summary.
  */
 function* zones({ zones: all, tolerance }: Cluster): Generator<Finding> {
   const isShared = all.length > 1 && all.some(({ voters }) => voters > 1);

@@ -17,10 +17,10 @@ import { finding } from './findings.js';
 import { currentHealth, type HealthCheck } from './health-check.js';
 import { etcdErrors, ownFindings } from './own-findings.js';
 
-/** Estimated size of the records that `kv.bytes` does not count. */
+/** Estimated size of the stored data that `kv.bytes` does not count. */
 const BESIDE_RECORDS_BYTES = 4 * 1024;
 
-/** Probes and metrics accept a health check that is this many election timeouts old. */
+/** Probes and metrics reuse a health check that is at most this many election timeouts old. */
 const RECENT_CHECK_TIMEOUTS = 5;
 
 /** Describes this member to its peers, and all members to clients. */
@@ -29,13 +29,13 @@ export class StatusReporter {
   secondClusterUrl = '';
   /** See `MemberStatus.discovery_gaps` in proto/status.proto. */
   discoveryGaps: readonly string[] = [];
-  /** The members that `--join` does not show. */
+  /** The ids of the members that this member cannot find through its `--join` option. */
   undiscoveredIds: readonly bigint[] = [];
   /** Set if the member takes scheduled backups. */
   describeBackups: (() => BackupStatus) | undefined;
   /** Set by runMajorityCheck while this member has no leader and reaches too few voters. */
   isMajorityLost = false;
-  /** The repairs that this member is about to begin. */
+  /** The number of cluster repairs that this member is about to begin. */
   ownRepairs = 0;
   readonly #startedAt: number;
   #recentHealth: Promise<ClusterHealth | undefined> | null = null;
@@ -72,8 +72,8 @@ export class StatusReporter {
 
   /**
    * Describes all members. Those that do not respond within an election timeout have no status. The
-   * leader runs a health check, which appends an empty entry, unless `check` is `recent` and it has
-   * a recent result.
+   * leader runs a health check, which appends an empty entry. If `check` is `recent`, the leader
+   * reuses the entry of a recent check instead, if there is one.
    */
   async describeMembers(check: 'new' | 'recent' = 'new'): Promise<readonly DescribedMember[]> {
     const { kv, consensus, heartbeatIntervalMs, electionTimeoutMs } = this.context;
@@ -83,8 +83,8 @@ export class StatusReporter {
     const known = withUnknown(kv().members(), allMemberIds(configuration));
     const statuses = await Promise.all(known.map(({ id }) => this.ask(id, maxAgeMs)));
     const answers = statuses.flatMap((status) => status ?? []).sort(byLatestLog);
-    // This member's own leader comes first, because after a divergence the other side has a leader
-    // too.
+    // Prefer the leader that this member follows. If the cluster has split into two groups with
+    // diverged logs, the other group has a leader too.
     const ownLeader = statuses[known.findIndex(({ id }) => id === consensus.leaderId)];
     const leader = [ownLeader, ...answers].find((status) => status?.health);
     const canCommit = (leader?.health?.tolerance ?? -1) >= 0;
@@ -132,8 +132,8 @@ export class StatusReporter {
   }
 
   /**
-   * The status of a member. Undefined if it does not answer within an election timeout. The leader
-   * gets a second election timeout if it runs a health check.
+   * The status of a member. Undefined if it does not answer within an election timeout. A leader
+   * that is asked for a health check has two election timeouts to answer.
    *
    * @param healthMaxAgeMs see StatusRequest in proto/raft.proto
    */
@@ -149,8 +149,8 @@ export class StatusReporter {
   }
 
   /**
-   * The indexes are read before the health check, so that the check's own entry does not look like
-   * lag.
+   * Answers a status request. Reads the log indexes before the health check, because the entry that
+   * the check appends would make the other members seem to lag.
    */
   async answer(healthMaxAgeMs: number): Promise<MemberStatus> {
     const status = this.describe();
@@ -158,7 +158,9 @@ export class StatusReporter {
     return isChecking ? { ...status, health: await this.healthCheck.run(healthMaxAgeMs) } : status;
   }
 
-  /** What this member knows without asking others now. For the metrics. */
+  /**
+   * The findings that this member can report without asking other members. Used for the metrics.
+   */
   findings(): Finding[] {
     const { memberId: id, kv, consensus } = this.context;
     const report = {
@@ -227,7 +229,7 @@ export class StatusReporter {
   }
 }
 
-/** `members`, followed by a record without a name for each further id. */
+/** Returns `members`, followed by a record without a name for each id that is not among them. */
 function withUnknown(members: readonly MemberRecord[], ids: readonly bigint[]): MemberRecord[] {
   const unknown = [...new Set(ids)].filter((id) => !members.some((member) => member.id === id));
   return [...members, ...toMemberRecords({ voters: unknown, learners: [] })];

@@ -1,7 +1,7 @@
 /*
- * All possible findings about the health of a cluster. To add a finding, add a row here, and a
- * check to own-findings.ts if a member finds it alone, or to checks.ts if it compares members. The
- * commands, the console and the metrics then show it.
+ * All possible findings about the health of a cluster. To add a finding, add a row here and write a
+ * check for it. The check belongs in own-findings.ts if a member can run it alone, or in checks.ts
+ * if it compares members. The commands, the console and the metrics then show the finding.
  */
 import type { Finding } from '../../rpc/generated/raftkv.status.js';
 

@@ -9,11 +9,11 @@ import type { MemberContext } from '../context.js';
 const POLL_MS = 5;
 
 /**
- * Answers questions about the health of the cluster on its leader.
+ * Runs on the leader, and answers questions about the health of the cluster.
  *
- * Only a write shows that a disk hangs. So the leader appends an empty entry when it is asked for
- * the health and its last such entry is too old. An idle cluster that receives no health queries
- * writes nothing.
+ * A hung disk can be detected only by writing to it. So when the leader is asked about the health,
+ * it appends an empty entry, unless it has appended one recently. An idle cluster that receives no
+ * health queries writes nothing.
  */
 export class HealthCheck {
   /** The latest empty entry, and when (clock, ms) it was appended. */
@@ -24,7 +24,10 @@ export class HealthCheck {
     private readonly node: Pick<RaftNode, 'appendEmptyEntry'>,
   ) {}
 
-  /** Takes an election timeout at most. Undefined unless this member leads. */
+  /**
+   * Checks the health, which takes at most an election timeout. Resolves to undefined if this
+   * member is not the leader.
+   */
   async run(maxAgeMs: number): Promise<ClusterHealth | undefined> {
     const { clock, consensus, electionTimeoutMs } = this.context;
     const [term, at] = [consensus.term, clock.now()];
@@ -36,7 +39,8 @@ export class HealthCheck {
     const limitMs = STALLED_AFTER * electionTimeoutMs;
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
-      // Just after an election, no follower is healthy yet.
+      // Just after an election, no follower counts as healthy yet. So also wait for a voter that
+      // has not been stalled long enough to be judged.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };
@@ -45,8 +49,8 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // After a pause of this process, all other members seem to have failed until it has read
-      // their replies.
+      // If the majority seems to be lost, keep polling until the time limit. After this process was
+      // suspended, all other members seem to have failed until it has read their replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }

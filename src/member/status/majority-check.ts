@@ -5,7 +5,10 @@ import type { StatusReporter } from './cluster-status.js';
 import { remedyFor } from './findings.js';
 import { judge } from './verdict.js';
 
-/** Election timeouts without a leader until the first report, and between two reports. */
+/**
+ * How many election timeouts pass without a leader before the lost majority is first reported, and
+ * how many pass between two reports.
+ */
 const FIRST_REPORT_TIMEOUTS = 5;
 const NEXT_REPORT_TIMEOUTS = 60;
 

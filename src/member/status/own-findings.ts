@@ -1,4 +1,4 @@
-/* What a member finds without asking others. It sends the result with its status. */
+/* The findings that a member can make without asking others. It sends them with its status. */
 import type { Owner } from '../../admission/callers.js';
 import { AlarmType } from '../../kv/alarms.js';
 import { shortText } from '../../lib/logger.js';

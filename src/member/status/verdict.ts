@@ -16,7 +16,7 @@ import { finding, type Severity } from './findings.js';
 
 export type Verdict = Message & { readonly summary: Finding };
 
-/** For each summary: `Verdict.state`, and the words for it. */
+/** Maps each summary code to its `Verdict.state` and to the text that describes it. */
 const STATES = {
   HEALTHY: ['healthy', 'healthy'],
   DEGRADED: ['degraded', 'degraded'],
@@ -43,8 +43,9 @@ export function judge(members: readonly DescribedMember[], wantedVoters = 0): Ve
   const tolerance = failureTolerance(sets, isHealthy);
   const serves = tolerance >= 0 && voters.some(isLed);
   const isJoint = voters.some(({ voteChange }) => voteChange !== '');
-  // A cluster of one or two voters can never survive a loss, so a complete cluster gets no warning
-  // about needed voters.
+  // Warn about voters that the cluster cannot afford to lose only if a voter is unhealthy or the
+  // voters are changing. Otherwise a healthy cluster of one or two voters, which can never survive
+  // a loss, would always get this warning.
   const isComplete = voters.every(isHealthy) && !isJoint;
   const zones = describeZones(members, survivesLoss);
   const findings = checkCluster({
@@ -108,7 +109,7 @@ function describeZones(
   return zones.sort((a, b) => (a.name < b.name ? -1 : 1));
 }
 
-/** `n2, n3 do not answer` */
+/** Returns a text such as `n2, n3 do not answer`. */
 export function notAnswering(names: readonly string[]): string {
   return `${doNot(names)} answer`;
 }

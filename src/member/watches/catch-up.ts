@@ -28,7 +28,10 @@ export class TurnBudget {
     return this.changes <= 0 || this.bytes <= 0;
   }
 
-  /** Grows by about 1 when the budget of a whole turn is spent. */
+  /**
+   * A measure of the spent budget, meaningful only as a difference between two readings. It grows
+   * by about 1 when the budget of a whole turn is spent.
+   */
   get spentPart(): number {
     return -this.changes / TURN_CHANGES - this.bytes / TURN_BYTES;
   }
@@ -97,7 +100,8 @@ function readRange(
     const wasKnown = recent.has(revision);
     const all = recent.at(log, revision);
     const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
-    // Finding out that a revision is large can take a whole turn.
+    // Charge a whole turn for a large revision that was not cached, because finding out that it is
+    // large can take that long.
     budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
     if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
       return revision === watch.next ? null : { events, through: revision - 1 };

@@ -1,7 +1,10 @@
 import type { ChangeLog } from '../../kv/change-log.js';
 import type { HubWatch } from './watch.js';
 
-/** How long a watch may hold history in total, and how long while its client reads nothing. */
+/**
+ * How long a watch may keep history from being compacted: at most MAX_HOLD_MS in total, and at most
+ * MAX_STALLED_MS while its client reads nothing.
+ */
 const MAX_HOLD_MS = 300_000;
 const MAX_STALLED_MS = 30_000;
 
@@ -9,7 +12,7 @@ interface Hold {
   readonly log: ChangeLog;
   /** The clock reading (ms) at which the hold began. */
   readonly begunAt: number;
-  /** The first check after the watch has become slow. */
+  /** When (clock, ms) `expire` first found the watch to be slow. Infinity while it is not slow. */
   idleSince: number;
 }
 
@@ -21,7 +24,7 @@ interface Hold {
 export class HeldHistory {
   readonly #holds = new Map<HubWatch, Hold>();
 
-  /** Holds what the watch needs from the revision `watch.next` on. */
+  /** Protects the history that the watch needs, starting at revision `watch.next`. */
   add(watch: HubWatch, log: ChangeLog, now: number): void {
     this.#holds.set(watch, { log: log.hold(watch.next - 1), begunAt: now, idleSince: Infinity });
   }
@@ -45,8 +48,8 @@ export class HeldHistory {
   }
 
   /**
-   * Releases holds that have lasted too long. Called periodically. The watches continue, and end if
-   * their history is compacted.
+   * Releases holds that have lasted too long. Called periodically. The affected watches continue,
+   * but end if the history that they still need is compacted.
    */
   expire(now: number): void {
     for (const [watch, hold] of this.#holds) {

@@ -29,10 +29,13 @@ const STEPS_PER_CLOCK_READING = 8;
 type WatchedKeys = Pick<KvStateMachine, 'revision' | 'compactRevision' | 'changes'>;
 
 export interface HubOptions {
-  /** Absent: deterministic, for tests. */
+  /** If absent, the hub behaves deterministically, which is meant for tests. */
   readonly random?: Random;
   readonly clock?: Pick<Clock, 'now'>;
-  /** Absent: all synced watches are notified in one turn, however long it takes. */
+  /**
+   * Limits the time spent on notifications in one turn of the event loop. If absent, all synced
+   * watches are notified in one turn, however long it takes.
+   */
   readonly slice?: Slice;
   /** See TURN_CHANGES. */
   readonly turnChanges?: number | undefined;
@@ -41,11 +44,12 @@ export interface HubOptions {
 /**
  * All watches of a member. Synced watches receive each revision before the next entry is applied.
  * Watches that start in the past, or whose reader was slow, are unsynced: runWatchCatchUp sends
- * them events from history until they have received all, and in the same turn they become synced.
- * The memory of a watch depends neither on how far it lags behind, nor on the size of a revision.
+ * them events from history until they have caught up, and they become synced in that same turn of
+ * the event loop. The memory of a watch depends neither on how far it lags behind, nor on the size
+ * of a revision.
  *
- * Invariant: a listener takes each matching event once, in the order of the revisions and without a
- * gap, or its watch ends with the reason.
+ * Invariant: a listener receives each matching event once, in the order of the revisions and
+ * without a gap. If that is not possible, its watch ends and the listener is told why.
  */
 export class WatchHub {
   /** Null while a snapshot is being installed. */
@@ -57,7 +61,10 @@ export class WatchHub {
   readonly #all = new Set<HubWatch>();
   readonly #synced: WatchIndex;
   readonly #unsynced = new Set<HubWatch>();
-  /** The unsynced watches in the order of their turns, and some that were cancelled meanwhile. */
+  /**
+   * The unsynced watches in the order in which they are served. May still contain watches that were
+   * cancelled while they waited.
+   */
   #queue = new FairQueue<HubWatch>();
   readonly #recent: RecentEvents;
   readonly #large: LargeRevisions;
@@ -148,8 +155,9 @@ export class WatchHub {
   }
 
   /**
-   * Whether the last revision needs more time. Then the caller of `onApplied` must call
-   * `continueNotifying` in each turn of the event loop, and must not change the key space.
+   * Whether some synced watches have yet to be notified of the last revision. While this is true,
+   * the caller of `onApplied` must call `continueNotifying` in each turn of the event loop, and
+   * must not change the key space.
    */
   get isNotifying(): boolean {
     return this.#notifying !== null;
@@ -174,8 +182,8 @@ export class WatchHub {
   }
 
   /**
-   * Synced watches that miss events of the snapshot become unsynced, and receive them from its
-   * history.
+   * Called after a snapshot was installed. Synced watches that have not received all events up to
+   * the snapshot's revision become unsynced, and receive those events from the snapshot's history.
    */
   onInstalled(kv: WatchedKeys): void {
     const syncedRevision = this.notifiedRevision;
@@ -239,7 +247,8 @@ export class WatchHub {
 
   #advance(watch: HubWatch, kv: WatchedKeys, budget: TurnBudget): void {
     budget.spend(1, 0);
-    // The cached events are only for watches that need nothing compacted.
+    // A watch that needs compacted revisions reads them from its held history, and must not use the
+    // shared cache of events.
     const held = watch.next <= kv.compactRevision ? this.#held.findLog(watch) : undefined;
     const log = held ?? kv.changes;
     const recent = held ? new RecentEvents(this.#turnChanges) : this.#recent;
@@ -299,8 +308,8 @@ export class WatchHub {
       }
       return;
     }
-    // Only the positions of a group's first and last event are kept, because every group may match
-    // all events.
+    // Keep only the positions of each group's first and last event. A list of events per group
+    // could take too much memory, because every group may match all events.
     const spans = new Map<WatchGroup, { readonly first: number; last: number }>();
     for (const [place, { key, isDelete }] of events.entries()) {
       for (const group of this.#synced.findGroups(key, isDelete)) {
@@ -361,8 +370,8 @@ export class WatchHub {
   }
 
   /**
-   * An error of the listener ends its watch. It must not stop the member, which is applying an
-   * entry.
+   * Passes events to the listener of a watch. If the listener throws, only that watch ends. The
+   * error must not stop the member, which is in the middle of applying an entry.
    */
   #notify(
     watch: HubWatch,

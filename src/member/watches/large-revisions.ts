@@ -11,7 +11,8 @@ export interface PartReceiver {
   /**
    * Gives a part to a watch.
    *
-   * @param nextSub the change with which the next part begins; null: this is the last part
+   * @param nextSub the position of the change that begins the next part, or null if this is the
+   *   last part
    */
   deliver(watch: HubWatch, events: readonly SharedEvent[], nextSub: number | null): void;
   /** Returns a watch to the hub, where it continues from its current position. */
@@ -25,7 +26,7 @@ export interface PartReceiver {
  * reader is slow leaves its party, so it does not delay the others.
  */
 export class LargeRevisions {
-  /** In the order in which they are served. */
+  /** The waiting parties, in the order in which they are served. */
   readonly #waiting = new StringMap<Set<HubWatch>>();
   #current: { party: Set<HubWatch>; revision: number; log: ChangeLog; steps: Steps<void> } | null =
     null;
@@ -83,7 +84,10 @@ export class LargeRevisions {
     return { party, revision: first.next, log, steps: this.#send(log, first, party) };
   }
 
-  /** If one watch of the party holds history, the party does too, since that watch may leave. */
+  /**
+   * If a watch of the party holds history, returns a separate hold on that history for the party.
+   * The party cannot rely on the hold of the watch, because the watch may leave.
+   */
   #logFor(party: ReadonlySet<HubWatch>, revision: number): ChangeLog | undefined {
     for (const watch of party) {
       const held = this.held.findLog(watch);
@@ -107,7 +111,8 @@ export class LargeRevisions {
       budget.spend(change.kv.length);
       if (budget.isOver) yield;
       if (!example.matches(change.key, change.isDelete)) continue;
-      // A part is sent when the next event is known, so that the last part is not empty.
+      // Send a full part only once another event is known to follow, so that the last part is never
+      // empty.
       if (events.length >= this.turnChanges || bytes >= TURN_BYTES) {
         yield* this.#deliver(party, events, bytes, sub);
         events = [];

@@ -5,7 +5,8 @@ import { StringMap } from '../../lib/seeded-map.js';
 import type { HubWatch, WatchGroup } from './watch.js';
 
 /**
- * Finds the watches of a key. The time does not depend on the number of watches of other keys.
+ * Finds the watches of a key. The time that a lookup takes does not depend on the number of watches
+ * of other keys.
  *
  * Invariant: a watch is in at most one group, which is `watch.group`. A group without watches may
  * stay until `sweep`, but `findGroups` never returns it.
@@ -19,7 +20,7 @@ export class WatchIndex {
   readonly #emptied = new Fifo<WatchGroup>();
   #size = 0;
 
-  /** @param random null: deterministic, for tests */
+  /** @param random if null, the index behaves deterministically, which is meant for tests */
   constructor(random: Random | null = null) {
     this.#ranges = new RangeTree(random?.below(2 ** 32));
   }
@@ -50,7 +51,10 @@ export class WatchIndex {
     return group;
   }
 
-  /** Takes constant time, because a connection can end with 100,000 watches in one turn. */
+  /**
+   * Takes constant time, because closing one connection can remove 100,000 watches in a single turn
+   * of the event loop.
+   */
   remove(watch: HubWatch): void {
     const { group } = watch;
     if (group === null) return;
@@ -115,9 +119,9 @@ interface Node {
 }
 
 /**
- * An interval tree: finds all groups whose range contains a key. A treap ordered by the start of
- * the ranges, in which each node knows the highest end of its subtree. O(log n) to add and remove,
- * O(log n + found) to visit.
+ * An interval tree, which finds all groups whose range contains a key. It is a treap ordered by the
+ * start of the ranges, in which each node knows the highest end of its subtree. Adding and removing
+ * take O(log n), and a search takes O(log n + number of results).
  */
 export class RangeTree {
   #root: Node | null = null;

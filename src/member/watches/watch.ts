@@ -10,12 +10,13 @@ import type { KeyChange, Watch, WatchListener, WatchRequest } from '../calls.js'
 export const WATCH_BYTES = 2000;
 
 /**
- * The first three are etcd's synced, unsynced and victim watchers.
+ * The state of a watch. The first three states correspond to etcd's synced, unsynced and victim
+ * watchers.
  *
  * - synced: receives each revision as it is applied
  * - unsynced: receives events from history until it is synced
  * - slow: its reader cannot take more events. Only the next revision is remembered
- * - large: receives the revision `next` in parts, or waits for that
+ * - large: receives the revision `next` in parts, or waits for its turn to do so
  * - over: cancelled, compacted, or the member has stopped
  */
 export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
@@ -23,7 +24,7 @@ export type WatchState = 'synced' | 'unsynced' | 'slow' | 'large' | 'over';
 /** Watches with the same range and filters. They receive the same events. */
 export interface WatchGroup {
   readonly from: KeyString;
-  /** Exclusive. NO_END: all keys from `from` on. */
+  /** The exclusive end of the range, or NO_END for all keys starting at `from`. */
   readonly end: KeyString;
   /** Unique among all groups. */
   readonly name: string;
@@ -45,7 +46,8 @@ interface WatchOwner {
 export class HubWatch implements Watch {
   state: WatchState = 'slow';
   /**
-   * If the watch has received some parts of revision `next`, the position of the next change in it.
+   * The position of the next change to send within revision `next`, if the watch has received only
+   * some parts of that revision.
    */
   nextSub = 0;
   /** Set by the WatchIndex while the watch is synced. */
@@ -184,7 +186,7 @@ const RECENT_BYTES = 8 * 1024 * 1024;
 
 /** The events of one revision. */
 interface Revision {
-  /** Null: the revision is large. */
+  /** Null if the revision is large. */
   readonly events: readonly SharedEvent[] | null;
   bytes: number;
   isKept: boolean;
@@ -209,7 +211,7 @@ export class RecentEvents {
   }
 
   /**
-   * Returns the events of one revision, in order; null: it is large.
+   * Returns the events of one revision, in order, or null if the revision is large.
    *
    * @throws KvError KV_COMPACTED
    */
@@ -229,7 +231,9 @@ export class RecentEvents {
     return events;
   }
 
-  /** Saves unsynced watches from reading the revision only to find that it is large. */
+  /**
+   * Records that a revision is large, so that unsynced watches need not read it to find that out.
+   */
   markAsLarge(revision: number): void {
     this.#keep(revision, { events: null, bytes: EVENT_BYTES, isKept: true });
   }

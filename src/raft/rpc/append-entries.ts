@@ -47,8 +47,8 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
 export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
-  // Starts from matchIndex, which the peer has on disk. So the peer replies at once, even if its
-  // disk is busy.
+  // Use matchIndex as prevLogIndex. The peer already has that entry on disk, so it replies at once
+  // even if its disk is busy.
   const term = raft.log.termAt(progress.matchIndex); // null when it was compacted
   progress.heartbeatAt = raft.ports.clock.now();
   send(raft, peer, progress, term === null ? 0 : progress.matchIndex, term ?? 0, []);
@@ -62,7 +62,8 @@ const COMMIT_DELAY_MS = 10;
 /**
  * Sends the commit index to a peer that lacks it. If a request or a watch on that peer is waiting,
  * the index is sent at once. Otherwise it is sent with the next entries, or alone after a short
- * delay. The same message carries the index for the follower commit.
+ * delay. The same message carries `leaderSavedIndex`, which lets the peer commit by itself
+ * (follower-commit.ts).
  */
 export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progress): void {
   if (needsCommitIndex(raft, peer, progress)) {
@@ -166,7 +167,8 @@ function onAppendEntriesReply(
   const progress = raft.progress.get(peer);
   if (!progress) return;
   if (hasForgottenCommit(raft, reply.commitIndex)) {
-    // Either the next leader has these entries, or the peer will reject that leader.
+    // Stepping down is enough. Either the next leader has the lost entries, or the peer will reject
+    // that leader.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -175,7 +177,8 @@ function onAppendEntriesReply(
     return;
   }
 
-  // The summary says nothing about entries that were appended after it.
+  // The logs count as compared only if the summary covers everything that the peer has committed. A
+  // summary says nothing about entries that were appended after it was made.
   if (args.logSummary && reply.commitIndex <= args.logSummary.lastIndex) {
     progress.isLogCompared = true;
   }
@@ -239,7 +242,10 @@ function onLostEntries(
   progress.matchIndex = 0;
 }
 
-/** A peer with a damaged state machine still receives entries, and its acknowledgements count. */
+/**
+ * Sends a snapshot to a peer that reports a damaged state machine. Meanwhile the peer still
+ * receives entries, and its acknowledgements count.
+ */
 function onSnapshotNeed(
   raft: Raft,
   peer: MemberId,
@@ -355,7 +361,10 @@ export async function answerAppendEntries(
   return raft.stopped || raft.currentTerm !== decision.reply.term ? null : decision.reply;
 }
 
-/** A leader from an earlier term may lack committed entries, so its log is not compared. */
+/**
+ * Whether the sender's log has diverged from this member's log. The log of a leader from an earlier
+ * term is not compared, because it may legitimately lack committed entries.
+ */
 function hasDivergedFrom(raft: Raft, args: AppendEntriesArgs): boolean {
   if (args.term < raft.currentTerm) return false;
   const inHistory = args.logSummary ? findDivergence(raft, args.logSummary) : null;
@@ -413,8 +422,8 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
 }
 
 /**
- * The log is about to be replaced, so entries are ignored. Heartbeats get a reply, which the
- * leader's quorum check needs.
+ * Handles AppendEntries while a snapshot is being installed. The log is about to be replaced, so
+ * entries are ignored. Heartbeats still get a reply, because the leader's quorum check needs it.
  */
 function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | null {
   if (args.entries.length > 0) return null;
@@ -455,7 +464,8 @@ function findMismatch(
   args: AppendEntriesArgs,
 ): { readonly index: LogIndex; readonly term: number } | null {
   const { log } = raft;
-  // The entry at prevLogIndex is committed, and hasDivergedFrom has found no difference.
+  // A compacted entry counts as a match, because it is committed and hasDivergedFrom has found no
+  // difference.
   if (args.prevLogIndex <= log.marker.index) return null;
   if (log.termAt(args.prevLogIndex) === args.prevLogTerm) return null;
   const index = log.lastIndexWithTermAtMost(args.prevLogIndex, args.prevLogTerm);

@@ -67,9 +67,9 @@ function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
 }
 
 /**
- * Receiver: replies with the position of the entries. The origin learns of their commit from
- * AppendEntries. Rejects with MalformedMessageError, and appends nothing, when a proposal cannot be
- * decoded.
+ * Receiver: replies with the position of the entries. The member that forwarded them learns from
+ * AppendEntries that they are committed. Rejects with MalformedMessageError, and appends nothing,
+ * when a proposal cannot be decoded.
  */
 export async function answerForwardProposals(
   raft: Raft,
@@ -83,7 +83,7 @@ export async function answerForwardProposals(
 
 /**
  * Appends all proposals or none. They are appended only in the term of the message, because after
- * that term the origin may send them to the next leader.
+ * that term the member that forwarded them may send them again to the next leader.
  */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;

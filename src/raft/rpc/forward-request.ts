@@ -17,8 +17,8 @@ export async function forwardRequest(
 }
 
 /**
- * Receiver: the response counts only if this member is leader in the term of the request, before
- * and after it was computed.
+ * Receiver: returns a response only if this member is the leader in the term of the request, both
+ * before and after it computes the response.
  */
 export async function answerForwardRequest(
   raft: Raft,

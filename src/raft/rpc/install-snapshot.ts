@@ -160,8 +160,9 @@ export async function answerInstallSnapshot(
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
-  // Wait for the disk, because committed entries may not be stored here yet, and the leader never
-  // resends them after this reply.
+  // Before replying `installed`, wait until the log is on disk through the snapshot's index.
+  // Committed entries may not be stored here yet, and the leader never resends them after that
+  // reply.
   await (reply?.installed
     ? raft.disk.untilSaved(args.snapshot.index)
     : raft.disk.untilHardStateSaved());
@@ -185,8 +186,8 @@ function handleInstallSnapshot(
   if (raft.hasStateThrough(args.snapshot.index)) {
     return { term: raft.currentTerm, nextOffset: 0, installed: true };
   }
-  // The transfer began before the damage was found, and the snapshot lacks entries that were
-  // applied here.
+  // A snapshot that replaces damaged data must cover all entries that were applied here. An older
+  // snapshot comes from a transfer that began before the damage was found.
   if (raft.neededSnapshot !== null && args.snapshot.index < raft.neededSnapshot) return 'ignore';
   const transfer = raft.incomingTransfer;
   const isCurrentTransfer = transfer?.transferId === args.transferId && transfer.term === args.term;

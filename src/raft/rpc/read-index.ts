@@ -91,7 +91,7 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
     done(null);
     return;
   }
-  // The origin asks again if this leader cannot confirm the read in time.
+  // The requesting member asks again if this leader cannot confirm the read in time.
   const deadline = raft.ports.clock.now() + raft.options.electionTimeoutMs;
   const onRead: ReadIndexDone = (readIndex) => {
     awaitCommitAt(raft, args.originId, readIndex ?? 0);

@@ -29,7 +29,7 @@ function campaign(raft: Raft, leadershipTransfer: boolean): void {
 }
 
 function onOwnVoteSaved(raft: Raft, term: number, leadershipTransfer: boolean): void {
-  // The term has moved on.
+  // Do nothing if this election has ended while the vote was being written.
   if (raft.stopped || raft.role !== 'candidate' || raft.currentTerm !== term) return;
   countVote(raft, raft.id);
   if (raft.role === 'candidate') askForVotes(raft, term, false, leadershipTransfer);
@@ -93,8 +93,8 @@ export async function answerRequestVote(
   const reply = raft.guard(() => handleRequestVote(raft, args));
   if (!reply) return null;
   await raft.disk.untilHardStateSaved();
-  // No reply if the term has ended during the write: a leader elected with this vote would have to
-  // step down immediately.
+  // Send no reply if the term has ended during the write, because a leader elected with this vote
+  // would have to step down immediately.
   return raft.stopped || (reply.voteGranted && !args.preVote && raft.currentTerm !== args.term)
     ? null
     : reply;

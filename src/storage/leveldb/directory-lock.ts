@@ -12,9 +12,10 @@ export const LOCK_NAME = 'lock';
  * cannot lock files, so this opens empty LevelDB databases instead. The locks of the real databases
  * are not enough, because their files are changed before they are opened.
  *
- * When LevelDB refuses a second attempt to lock from the same process, it releases the operating
- * system's lock for the first attempt. Two databases are therefore needed. The first is shared by
- * all threads of a process and keeps other processes out. The second keeps other threads out.
+ * If a process tries to lock a database that it has already locked, LevelDB refuses, but it also
+ * releases the operating system's lock that the process held. Two databases are therefore needed.
+ * The first is shared by all threads of a process and keeps other processes out. The second keeps
+ * other threads out.
  *
  * @throws DirectoryLockedError
  */
@@ -43,9 +44,9 @@ async function openLock(
   try {
     await level.open().catch(async (thrown: unknown) => {
       if (storageFailure(directory, 'opened', thrown) instanceof DirectoryLockedError) throw thrown;
-      // The database is incomplete after a power failure, so its files are removed. LOCK is kept
-      // because another process may have locked it by now. The directories of other locks are kept
-      // too.
+      // A power failure can leave the database incomplete, so remove its files and try again. Keep
+      // the file LOCK, because another process may have locked it by now. Also keep subdirectories,
+      // which belong to other locks.
       for (const entry of await readdir(path, { withFileTypes: true })) {
         if (entry.isFile() && entry.name !== 'LOCK') await rm(join(path, entry.name));
       }

@@ -81,7 +81,8 @@ export function usedFiles(
         if (field === 'n') numbers.push(record.readNumber());
         else strings.push(record.readBytes(record.readNumber()));
       }
-      // A record that moves a table to another level names the deletion first.
+      // A record that moves a table to another level lists the deletion before the addition, so
+      // applying the tags in order keeps the table.
       if (tag === DELETED_TABLE) {
         tables.delete(numbers[1]!);
       } else if (tag === NEW_TABLE) {
@@ -140,8 +141,8 @@ function readHandle(cursor: Cursor): BlockHandle {
 
 /**
  * A block consists of its entries, the offsets of the restart points (entries at which a search can
- * start), and the number of restart points. Every other entry shares a key prefix with the previous
- * entry.
+ * start), and the number of restart points. An entry that is not a restart point shares a key
+ * prefix with the previous entry.
  *
  * @throws RangeError if the block is malformed
  */

@@ -85,7 +85,8 @@ export class LevelDatabase implements Database {
 
   async writeTables(): Promise<void> {
     await this.#compactRange(FIRST_KEY, FIRST_KEY);
-    // Syncs the names of the new files. If LevelDB could not write them, this reports the error.
+    // This write changes no data, but it syncs the names of the new files. It also reports the
+    // error if LevelDB could not write those files.
     await this.write([{ key: FIRST_KEY, value: null }]);
   }
 
@@ -100,8 +101,9 @@ export class LevelDatabase implements Database {
   /**
    * LevelDB rewrites a table only to merge it with newer data from the level above. It never
    * rewrites the last level alone, even if that contains deleted data. This method therefore writes
-   * a small table above the range, with deletions of the range's two bounds. The view keeps LevelDB
-   * from dropping these deletions before they have reached the last level.
+   * deletions of the range's two bounds. They form a small table that spans the range, and that
+   * LevelDB must merge down through all levels. The view keeps LevelDB from dropping these
+   * deletions before they have reached the last level.
    */
   async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
@@ -115,9 +117,10 @@ export class LevelDatabase implements Database {
   }
 
   /**
-   * A merge of level 0 can rewrite the write buffers and all of levels 0 and 1, which grow while
-   * writes are faster than merges. LevelDB removes the old files of a merge when the new ones are
-   * complete, and a read that runs at that moment keeps them until the end of the next merge.
+   * Estimates the temporary disk space for merges. A merge of level 0 can rewrite the write buffers
+   * and all of levels 0 and 1, which grow while writes are faster than merges. LevelDB removes the
+   * old files of a merge when the new ones are complete. If a read is running at that moment, the
+   * old files stay until the end of the next merge.
    */
   bytesToCompact(): number {
     const { level } = this;
@@ -147,8 +150,8 @@ export class LevelDatabase implements Database {
     try {
       await this.#writeBatch(operations);
       if (!this.isSynced) return;
-      // LevelDB does not sync the name of a new write-ahead log. The modification time of the
-      // directory shows that there is a new file.
+      // LevelDB does not sync the directory entry of a new write-ahead log, so this code must. A
+      // changed modification time of the directory shows that there is a new file.
       const changeMs = statSync(this.level.location).mtimeMs;
       if (changeMs !== this.#syncedChangeMs) await this.#syncNames(changeMs);
       this.syncSeconds.observe((performance.now() - begunAt) / 1000);
@@ -211,7 +214,8 @@ class LevelView implements DatabaseView {
   }
 
   /**
-   * Each page has its own iterator, because an open iterator keeps all files that LevelDB replaces.
+   * Reads one page. Each page has its own iterator, because an open iterator prevents LevelDB from
+   * deleting the files that it has replaced.
    */
   async #page(
     range: ScanRange | { readonly gt: Buffer; readonly lt: Buffer },

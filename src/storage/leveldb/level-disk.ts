@@ -16,8 +16,8 @@ const MIB = 1024 * 1024;
 
 const COMMON = { compression: false, keyEncoding: 'buffer', valueEncoding: 'buffer' } as const;
 /**
- * The log is written once, and read once at the start. Its database is usually replaced before the
- * write buffer is full, so it never becomes a table.
+ * The Raft log is written once, and read only at startup. Its database is usually replaced before
+ * the write buffer is full, so LevelDB usually never writes the entries to a table.
  */
 const RAFT_TUNING = {
   writeBufferSize: 16 * MIB,
@@ -37,10 +37,10 @@ const KV_TUNING = {
   maxOpenFiles: 850,
 };
 /**
- * A new key space is only written to, and is then reopened for use. LevelDB maps up to 1,000 tables
- * per process into memory. Each further table needs a file descriptor, and clients may have used up
- * all descriptors. The sum of `maxOpenFiles` for the log, the key space and a new key space must
- * therefore stay below 1,000.
+ * A new key space needs few open files, because it is only written to, and is reopened with
+ * KV_TUNING before it is used. LevelDB maps up to 1,000 tables per process into memory. Each
+ * further table needs a file descriptor, and clients may have used up all descriptors. The sum of
+ * `maxOpenFiles` for the log, the key space and a new key space must therefore stay below 1,000.
  */
 const NEW_KV_TUNING = { ...KV_TUNING, maxOpenFiles: 64 };
 
@@ -101,8 +101,9 @@ export async function openDataDirectory(
       makeDirectory(directory);
       unlocks.push(await lockDirectory(directory));
     }
-    // A process that was killed may have replaced a file without a sync. If a power failure brought
-    // the earlier log.meta back, it could name a database that this process has removed.
+    // Sync the directory, because an earlier process may have been killed after it replaced a file
+    // but before it synced. If a power failure then brought the old log.meta back, that file could
+    // name a database that this process has removed.
     await syncFile(path);
     return { disk, meters: disk.meters, close };
   } catch (thrown) {
@@ -139,7 +140,7 @@ export class LevelDisk implements Disk {
         createIfMissing: create,
       });
       await level.open();
-      // In Node.js, this is the class of `classic-level`.
+      // In Node.js, `Level` is the class from the package `classic-level`.
       return level as BufferLevel;
     };
     try {
@@ -184,7 +185,7 @@ export class LevelDisk implements Disk {
   }
 
   remove(name: string): Promise<void> {
-    // On Windows, a virus scanner may have a file open.
+    // Retry, because on Windows a virus scanner may have one of the files open.
     return rm(this.describeLocation(name), { recursive: true, force: true, maxRetries: 5 });
   }
 

@@ -9,8 +9,8 @@ import { isWellFormedTable, usedFiles } from './formats.js';
 /**
  * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old
  * files, without a sync before the removals. After a power failure CURRENT can name the old
- * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. So this ignores
- * CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
+ * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. This function
+ * therefore ignores CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
  */
 export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
   const names = await namesIn(location);
@@ -25,8 +25,8 @@ export async function withNewestManifest<T>(location: string, open: () => Promis
       return await open();
     } catch (thrown) {
       failure = thrown;
-      // Only corruption justifies trying an older MANIFEST. After any other error this one may be
-      // complete, and LevelDB would replace it if it opened an older one.
+      // Only corruption justifies trying an older MANIFEST. After any other error the newer
+      // MANIFEST may be complete, and LevelDB would replace it when opening the older one.
       if (errorCode(asError(thrown).cause) !== 'LEVEL_CORRUPTION') break;
     }
   }
@@ -75,7 +75,8 @@ export async function removeObsoleteFiles(location: string): Promise<void> {
   if (used === null) return;
   const isPresent = new Set(names.map((name) => parseInt(name, 10)));
   if (![used.logNumber, ...used.tables.keys()].every((number) => isPresent.has(number))) return;
-  // The process may have ended before it synced the record that replaces the files.
+  // Sync the MANIFEST before removing files. The previous process may have ended before it synced
+  // the record that makes those files obsolete.
   await syncFile(manifest);
   await syncFile(location);
   for (const name of names) {

@@ -204,7 +204,7 @@ class SimDatabase implements Database {
     return this.compact();
   }
 
-  /** A simulated database has no tables. */
+  /** Always 0, because a simulated database has no tables. */
   sizeOf(): Promise<number> {
     return Promise.resolve(0);
   }
@@ -243,8 +243,8 @@ class SimDatabase implements Database {
   }
 
   /**
-   * The first failed write stays among the unsynced ones, because it may have reached the disk.
-   * Later ones fail without reaching it.
+   * Decides whether a write fails. The first failed write stays among the unsynced writes, because
+   * it may have reached the disk. Later writes fail without reaching the disk.
    */
   #drawFailure(batch: Batch): Error | null {
     const stored = this.stored;

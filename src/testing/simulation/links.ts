@@ -31,8 +31,8 @@ const MIN_REPLAY_MS = 1_000;
 const MAX_REPLAY_MS = 180_000;
 
 /**
- * The directed links between machines. Stores which are cut or clogged, and decides when each
- * message arrives.
+ * The directed links between machines. Stores which links are cut (lose all messages) or clogged
+ * (delay all messages), and decides when each message arrives.
  */
 export class Links {
   /** Number of calls of repairAll. */
@@ -68,8 +68,8 @@ export class Links {
   }
 
   /**
-   * A connection carries requests in both directions, so it is enough that one of the two can open
-   * it.
+   * Whether two machines can communicate. A connection carries requests in both directions, so it
+   * is enough that one of the two machines can open it.
    */
   canConnect(one: number, other: number): boolean {
     return !this.closedPorts.has(one) || !this.closedPorts.has(other);

@@ -70,15 +70,16 @@ export class Network {
   /** Sets the handler for requests to member `id`. */
   attach(id: MemberId, machine: Machine, handler: Handler | null): void {
     const endpoint = this.#endpoints.get(id);
-    // Messages in transit refer to the endpoint, so that they reach the handler that is current
-    // when they arrive. A member whose first start has failed returns on a new machine.
+    // Reuse the endpoint, because messages in transit refer to it and must reach the handler that
+    // is current when they arrive. A new endpoint is needed if the machine has changed, which
+    // happens when a member is started again after its first start has failed.
     if (endpoint?.machine === machine) endpoint.handler = handler;
     else this.#endpoints.set(id, { machine, handler });
   }
 
   /**
-   * Sets how the process that runs on `machine` now compares its incarnation with those of its
-   * peers.
+   * Registers the identity of the process that now runs on `machine`. The process uses it to
+   * compare its incarnation with those of its peers.
    */
   identify(id: MemberId, machine: Machine, identity: MemberIdentity): void {
     this.#incarnations.set(machine, { id, identity });
@@ -157,12 +158,12 @@ export class Network {
       : [];
     call.isLost = delays.length === 0;
     const { repairs } = links;
-    // The real transport never duplicates a message. Members rely on this only for forwarded
-    // proposals.
+    // The real transport never duplicates a message. Members rely on that only for forwarded
+    // proposals, so the simulation may duplicate all other messages.
     for (const delayMs of rpc === 'forwardProposals' ? delays.slice(0, 1) : delays) {
       scheduler.arriveAt(to, delayMs, rpc, () => {
-        // A TimeoutNow from before the repair would start an election. The simulator checks that
-        // the leader does not change after the repair, so the message is dropped.
+        // Drop a TimeoutNow that was sent before the links were repaired. It would start an
+        // election, and the simulator checks that the leader does not change after that repair.
         const isFromBeforeHealing = rpc === 'timeoutNow' && links.repairs !== repairs;
         const isRefused = endpoint.handler === null || accepts?.(from, to) === false;
         const wasNeverSent = !isConnected && !from.runs(boot);

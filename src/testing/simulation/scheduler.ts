@@ -9,7 +9,7 @@ import type { SeededRandom } from './random.js';
 export class Machine {
   status: 'down' | 'up' | 'paused' = 'down';
   boot = 0;
-  /** The events that have arrived during its pause. */
+  /** The events that have arrived while the machine is paused. */
   backlog: SimEvent[] = [];
 
   constructor(
@@ -43,7 +43,7 @@ export class Machine {
   }
 }
 
-/** More new events than this within one event are considered an endless loop. */
+/** If one event schedules more than this many new events, it is considered an endless loop. */
 const MAX_CALLS_PER_EVENT = 200_000;
 /**
  * The number of events after which the scheduler yields to Node's event loop, so that Node can
@@ -64,8 +64,8 @@ class TurnChannel {
 
   constructor() {
     const { port1, port2 } = this.#channel;
-    // The message returns to its sender, because Deno delivers the messages of one port without
-    // running continuations between them.
+    // Send the message to the other port and back. If it went only one way, Deno would deliver
+    // consecutive messages without running promise continuations between them.
     port2.on('message', () => port2.postMessage(null));
     port1.on('message', () => this.#task());
   }
@@ -203,8 +203,9 @@ export class Scheduler {
           reject(asError(error));
           return;
         }
-        // A nextTick callback that a microtask queues runs after all other microtasks, so after all
-        // continuations. A turn of the event loop does too, but takes longer.
+        // The next event must run after all promise continuations of this one. A nextTick callback
+        // that is queued from a microtask does so, because it runs after all other microtasks.
+        // Waiting for a turn of the event loop works too, but takes longer.
         if (++events % EVENTS_PER_TURN === 0 || isNextTickFake()) turns.inNextTurn(step);
         else void Promise.resolve().then(() => process.nextTick(step));
       };
@@ -254,7 +255,8 @@ export interface SimEvent {
   /** The machine of the event, or null. */
   readonly machine: Machine | null;
   /**
-   * The process of the event. Null: the process that runs at that time, as for network messages.
+   * The process that the event belongs to. If null, the event goes to whichever process runs at
+   * that time, as network messages do.
    */
   readonly boot: number | null;
   readonly label: string;

@@ -32,7 +32,7 @@ export class StoredDatabase {
    * again.
    */
   hasFailed = false;
-  /** Its removal was interrupted by a crash. It cannot be opened. */
+  /** Whether a crash has interrupted the removal of this database. If so, it cannot be opened. */
   isDamaged = false;
   /**
    * The last synced writes, oldest first, each with the content before it. Null if the simulation
@@ -121,7 +121,10 @@ export interface VolumeImage {
 export class Volume {
   readonly databases = new Map<string, StoredDatabase>();
   readonly files = new Map<string, Buffer>();
-  /** Renames and writes of small files. Each happens at one moment between call and completion. */
+  /**
+   * The renames and writes of small files that are in progress. Each takes effect atomically, at
+   * some moment between its call and its completion.
+   */
   readonly pendingChanges = new Set<() => void>();
   observer: VolumeObserver | null = null;
   /** No operation completes before this simulated time. */
