@@ -1,15 +1,16 @@
 import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
-import type {
-  CallBudget,
-  Credentials,
-  ServerStream,
-  ServiceTable,
-  StreamHandler,
-  StreamListener,
-  UnaryContext,
-  UnaryHandler,
-  UnaryReply,
+import {
+  TOO_MANY_REQUESTS,
+  type CallBudget,
+  type Credentials,
+  type ServerStream,
+  type ServiceTable,
+  type StreamHandler,
+  type StreamListener,
+  type UnaryContext,
+  type UnaryHandler,
+  type UnaryReply,
 } from '../rpc/handlers.js';
 import { ReceiveLimit } from '../rpc/receive-limit.js';
 import { Status } from '../rpc/status.js';
@@ -24,6 +25,7 @@ import { HAS_LEADER } from './interceptors/interceptors.js';
 export class LocalServices {
   readonly limit: ReceiveLimit;
   readonly #unary: ReadonlyMap<string, UnaryHandler>;
+  readonly #earlyAdmission: NonNullable<ServiceTable['earlyAdmission']>;
   readonly #streams: ReadonlyMap<string, StreamHandler>;
 
   constructor(
@@ -33,6 +35,9 @@ export class LocalServices {
   ) {
     this.limit = new ReceiveLimit(maxRequestBytes);
     this.#unary = new Map(tables.flatMap(({ unary }) => [...unary]));
+    this.#earlyAdmission = new Map(
+      tables.flatMap(({ earlyAdmission = [] }) => [...earlyAdmission]),
+    );
     this.#streams = new Map(tables.flatMap(({ streams }) => [...streams]));
   }
 
@@ -42,7 +47,10 @@ export class LocalServices {
    */
   unary(path: string, request: Buffer, call: LocalCall, reply: UnaryReply): void {
     const refusal = this.limit.refusalOf(request);
+    const admission = call.unreadMs > 0 ? this.#earlyAdmission.get(path) : undefined;
     if (refusal) reply(refusal);
+    else if (admission?.refusesUnread(call.budget.owner, call.remainingMs, call.unreadMs))
+      reply(TOO_MANY_REQUESTS);
     else findHandler(this.#unary, path)(request, call, reply);
   }
 
@@ -58,13 +66,17 @@ function findHandler<Handler>(handlers: ReadonlyMap<string, Handler>, path: stri
   throw new StatusError({ code: Status.UNIMPLEMENTED, message: `unknown method ${path}` });
 }
 
-/** An open call of LocalServices. Its caller cancels it at its deadline. */
+/**
+ * An open call of LocalServices. The caller is responsible for cancelling it when the deadline
+ * passes.
+ */
 export class LocalCall<Budget extends CallBudget = CallBudget> implements UnaryContext {
   readonly peerCommonName = null;
   readonly peerAddress = 'local';
   /** The handler of a stream. */
   listener: StreamListener | null = null;
   onDrain: (() => void) | null = null;
+  unreadMs = 0;
   readonly #deadline: number;
   #onCancel: (() => void) | null = null;
 

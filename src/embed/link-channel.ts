@@ -1,4 +1,8 @@
-/* A node's end of its calls: a channel per client, and one connection for all of them. */
+import { performance } from 'node:perf_hooks';
+/*
+ * The node's side of the calls to its member. Each client has its own channel, and all channels
+ * share one connection.
+ */
 import {
   type Channel,
   type ChannelCall,
@@ -7,7 +11,7 @@ import {
   type ChannelStreamListener,
 } from '../client/channel.js';
 import { aborted, ClientError, unreachable } from '../client/errors.js';
-import type { Clock } from '../lib/clock.js';
+import { type Clock, SystemClock } from '../lib/clock.js';
 import { type Bounded, Deadlines } from '../lib/deadlines.js';
 import { onAbort } from '../lib/on-abort.js';
 import { SeededMap } from '../lib/seeded-map.js';
@@ -81,7 +85,7 @@ export class LinkChannel implements Channel {
     });
   }
 
-  /** @param request makes the call unary */
+  /** @param request if given, the call is unary and this is its request */
   stream(call: ChannelCall, listener: ChannelStreamListener, request?: Uint8Array): ChannelStream {
     const connection = this.#requireConnection(call.signal);
     return new OpenCall(connection, this.#calls, this.options, call, listener, request);
@@ -126,6 +130,7 @@ class OpenCall implements ChannelStream, Bounded {
       kind: this.isUnary ? 'unary' : 'stream',
       path,
       timeoutMs: timeoutMs === Infinity ? undefined : Math.ceil(timeoutMs),
+      sentAt: clock instanceof SystemClock ? Math.round(performance.now()) : undefined,
       requireLeader,
       user,
     } as const;
@@ -177,10 +182,10 @@ function toChannelError({ code, message }: CallStatus): ChannelError {
   return new ChannelError(code, message);
 }
 
-/** The frames of a member that belong to no call. */
+/** The frames from a member that do not belong to any call. */
 export type Notice = Exclude<MemberHead, { kind: 'end' | 'stopping' }>;
 
-/** The connection of a node to one run of its member. */
+/** The connection from a node to its member. It lasts at most until that member stops. */
 export class MemberConnection {
   readonly closed: Promise<void>;
   readonly frames: FrameSocket<NodeHead, MemberHead>;

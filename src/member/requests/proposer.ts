@@ -17,13 +17,14 @@ import { type RequestDurations, requestMetricName } from './request-durations.js
 import { estimateCost, isUrgent, weighWrite } from './write-costs.js';
 
 /**
- * Writes of unauthenticated clients weigh more, because any user could also connect without
- * credentials.
+ * Admission control multiplies the weight of a write from an unauthenticated client by this factor.
+ * Otherwise any user could get around their share by also connecting without credentials.
  */
 const UNAUTHENTICATED_FACTOR = 16;
 /**
- * The fraction of the leader's limit that one member's writes can use. This makes members slow down
- * their busiest callers before the leader, which cannot tell callers apart, rejects any write.
+ * The fraction of the leader's limit on uncommitted bytes that one member's writes can use. This
+ * makes members slow down their busiest callers before the leader, which cannot tell callers apart,
+ * rejects any write.
  */
 const LOG_PART = 1 / 4;
 
@@ -64,6 +65,11 @@ export class Proposer {
     decoded?: Write,
   ): void {
     const { clock, consensus, admission, raft } = this.context;
+    const isOrdinary = !isUrgent(kind, decoded);
+    const { budget: { owner } = MEMBER_BUDGET, remainingMs = Infinity } = call;
+    if (isOrdinary && admission.refusesUnread(owner, remainingMs, call.unreadMs, call.isFlooding)) {
+      return this.#refuse(OVERLOADED, done);
+    }
     const cost = estimateCost(this.context.kv(), decoded, call.caller ?? null);
     const maxRequestBytes = COMMANDS[kind].isSizeLimited ? this.context.maxRequestBytes : Infinity;
     const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
@@ -72,8 +78,8 @@ export class Proposer {
     // Other members accept a change of users and roles only if it names a user
     // (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
-    // The revision is taken before the write waits, so that the write is rejected if users change
-    // in the meantime.
+    // Read the auth revision before the write waits for admission, so that the write is rejected if
+    // users or roles change in the meantime.
     const credentials = caller ? withRevision(this.context.kv().auth, caller) : null;
     const now = clock.now();
     const start = (leave: Leave): void => {
@@ -94,11 +100,7 @@ export class Proposer {
       const payload = encodeCommand(kind, this.pending.bootId, sequence, request, credentials);
       this.#send(sequence, payload, call, deadline);
     };
-    const lane = admission.lanes[isUrgent(kind, decoded) ? 'urgentWrites' : 'writes'];
-    const { budget: { owner } = MEMBER_BUDGET, remainingMs = Infinity, unreadMs } = call;
-    if (lane === admission.lanes.writes && admission.refusesUnread(owner, remainingMs, unreadMs)) {
-      return this.#refuse(OVERLOADED, done);
-    }
+    const lane = admission.lanes[isOrdinary ? 'writes' : 'urgentWrites'];
     const factor = owner.user === null ? UNAUTHENTICATED_FACTOR : 1;
     const weight =
       factor * weighWrite(cost, request.length / (LOG_PART * raft.maxUncommittedBytes));
@@ -111,8 +113,8 @@ export class Proposer {
   #refuse(error: KvError | MemberError, done: Done<KvResult>): void {
     this.#refused++;
     const refuse = () => this.context.clock.defer(() => done(error));
-    // As in etcd, this error waits for the alarm, so that the client can see the alarm afterwards.
-    // See afterChange for the exceptions.
+    // As in etcd, delay KV_NO_SPACE until the alarm is raised, so that the client sees the alarm if
+    // it checks afterwards. See afterChange for the exceptions.
     if (error.code === 'KV_NO_SPACE') this.noSpaceAlarm.afterChange(refuse);
     else refuse();
   }
