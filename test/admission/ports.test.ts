@@ -5,6 +5,7 @@ import { type Leave, MAX_WEIGHT } from '../../src/admission/admission.js';
 import { Gateway } from '../../src/api/gateway/gateway.js';
 import { httpRoutes } from '../../src/api/http/routes.js';
 import { clientServices } from '../../src/api/services.js';
+import { SystemClock } from '../../src/lib/clock.js';
 import { silentLogger as logger } from '../../src/lib/logger.js';
 import { CallMeters } from '../../src/rpc/call-meters.js';
 import { KVService } from '../../src/rpc/generated/etcdserverpb.js';
@@ -102,4 +103,17 @@ test('calls from the gateway, embedded nodes and the Lock service are queued, an
   assert.equal((await patient).status, 200);
   await put(member, 'last');
   assert.equal(member.revision, revision + 2);
+});
+
+test('the time that a call of an embedded node waits for the member counts toward its deadline', async (t) => {
+  const { tables } = await start(t);
+  const time = stopTime(t);
+  const { channel } = memoryChannel(tables, new SystemClock());
+  t.after(() => channel.close());
+  const send = () => channel.unary({ path: Put.path, timeoutMs: 2000 }, PUT);
+  await send();
+  const waiting = send();
+  time.jump(1500);
+  await assert.rejects(waiting, { message: EtcdError.tooManyRequests });
+  await send();
 });

@@ -65,7 +65,7 @@ export function WatchPage() {
           data-shortcut="/"
           aria-label="Keys that begin with"
           placeholder="Keys that begin with …"
-          value={prefix}
+          defaultValue={prefix}
           spellcheck={false}
           onChange={(event) => {
             setPaused(null);
