@@ -1,6 +1,6 @@
 /**
- * The requests and messages of the etcd API, for what a coordinator does not offer. Start with
- * {@link RemoteClient}. Loads no native module and no server code.
+ * The requests and messages of the etcd API, for operations that a coordinator does not offer.
+ * Start with {@link RemoteClient}. Importing this module loads no native module and no server code.
  *
  * @module raftkv/etcd
  */

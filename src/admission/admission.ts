@@ -72,7 +72,7 @@ export class Admission {
   readonly lanes = Object.fromEntries(
     Object.entries(CAPACITIES).map(([kind, capacity]) => [kind, new Lane(this, capacity)]),
   ) as Record<keyof typeof CAPACITIES, Lane>;
-  /** The requests of all lanes that were refused. */
+  /** The number of refused requests, over all lanes. */
   refusedCount = 0;
   #refusedOwner = MEMBER;
   #refusedAt = -Infinity;
@@ -126,7 +126,7 @@ export class Admission {
 interface Waiter {
   readonly budget: NonNullable<AdmittedCall['budget']>;
   readonly weight: number;
-  /** Clock reading (ms). */
+  /** The clock reading (ms) at which the request times out. */
   readonly deadline: number;
   readonly start: (leave: Leave) => void;
   readonly fail: (error: Error) => void;
@@ -149,7 +149,10 @@ class Lane {
   /** The weight of the requests that have started and not ended. */
   readonly running = new CallerTree();
   #refusedAt = -Infinity;
-  /** The queue has only ids, so that a request that has expired does not stay in memory. */
+  /**
+   * The queue holds only the ids of `#waiters`, so that an expired request can be freed while its
+   * id is still queued.
+   */
   readonly #queue = new FairQueue<number>();
   readonly #waiters = new Map<number, Waiter>();
   /** The estimated mean weight of the requests in the queue. */
@@ -162,7 +165,7 @@ class Lane {
    */
   #started = 0;
   #acknowledged = 0;
-  /** Infinity while the lane is not congested. */
+  /** The limit for the weight in flight. Infinity while the lane is not congested. */
   #window = Infinity;
   #probe: { position: number; inFlight: number; startedAt: number } | null = null;
   /** The latency without load, and a moving average of the latency. */
@@ -233,8 +236,9 @@ class Lane {
   }
 
   /**
-   * Returns how long a request may wait. The member's request timeout exists to make a client try
-   * another member. It does not apply to a range read that has a deadline of its own.
+   * Returns how long a request may wait: until its own deadline, but at most for the member's
+   * request timeout, which exists to make a client try another member. That timeout does not apply
+   * to a range read that has a deadline of its own.
    */
   #timeLeft({ remainingMs = Infinity }: AdmittedCall): number {
     const { lanes, options } = this.admission;
@@ -298,7 +302,10 @@ class Lane {
     };
   }
 
-  /** Adjusts the window if the probe is done. */
+  /**
+   * Acknowledges the requests that started up to `position`. If the probe is among them, adjusts
+   * the window to the probe's latency.
+   */
   #acknowledge(position: number): void {
     this.#acknowledged = Math.max(this.#acknowledged, position);
     const probe = this.#probe;
@@ -310,7 +317,8 @@ class Lane {
     const isUnloaded = this.#window === MIN_WINDOW && probe.inFlight <= MIN_WINDOW;
     this.#baseMs = Math.min(latencyMs, isUnloaded ? this.#targetMs : (this.#baseMs ?? Infinity));
     const targetMs = this.#targetMs;
-    // A single pause, such as an election, has a limited effect on the average and on the window.
+    // Cap the latency here and the factor below, so that a single pause, such as an election, has
+    // only a limited effect on the average and on the window.
     this.#averageMs += (Math.min(latencyMs, 2 * targetMs) - this.#averageMs) / 4;
     if (this.#waiters.size === 0 && latencyMs <= targetMs && !this.#isShedding(now)) {
       this.#window = Infinity;

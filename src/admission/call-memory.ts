@@ -35,7 +35,7 @@ export class CallMemory {
     return this.connection.memory.mayGrow;
   }
 
-  /** Whether the handler had room for a large response. */
+  /** Whether the handler has asked for room for a large response before building it. */
   get hadRoom(): boolean {
     return this.#wantedBytes > SMALL_RESPONSE_BYTES;
   }

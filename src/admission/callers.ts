@@ -1,6 +1,9 @@
 /** The caller on whose behalf work is done or memory is held. */
 export class Owner {
-  /** Fairness compares users first, then the hosts of a user, then the connections of a host. */
+  /**
+   * The user, host and connection. Resources are shared fairly first among users, then among the
+   * hosts of a user, then among the connections of a host.
+   */
   readonly path: readonly unknown[];
 
   /** @param user null until the client has authenticated, and empty if it does not need to */
@@ -18,8 +21,8 @@ export const MEMBER = new Owner('', 'member', 0);
 
 /**
  * Tracks an amount, such as memory, for all callers together and for each user, host and
- * connection. The amount of a node includes its parts. The nodes of a subclass are instances of
- * that subclass.
+ * connection. The amount of a node includes the amounts of its children (`parts`). In a subclass,
+ * the children are instances of that subclass too.
  */
 export class CallerTree {
   amount = 0;

@@ -37,7 +37,7 @@ interface Place {
 
 /** A group of connections: those of all users, of one user, or of one host. */
 class Group extends CallerTree {
-  /** The oldest first, unless `longestIdle` has rotated them. */
+  /** The connections of this group, oldest first unless `longestIdle` has rotated them. */
   readonly places = new Set<Place>();
 
   get first(): Place | undefined {
@@ -65,20 +65,23 @@ class Group extends CallerTree {
 }
 
 /**
- * Limits the number of connections to several ports, so that no client can keep others out.
+ * Limits the total number of connections on one or more ports, in such a way that no client can
+ * keep others out.
  *
  * At the limit, a new connection replaces an unauthenticated connection, or an idle connection of
- * the user with the most connections. If the slots for authenticated connections are full when the
- * new connection authenticates, one connection must be closed. It is taken from the user with the
- * most connections if that user has more than twice as many as the new connection's user, and
- * otherwise from the new connection's own user. An idle connection is preferred. If there is none,
- * a busy connection is closed only if its user or host has more than twice as many, and otherwise
- * the new connection itself is closed.
+ * the user with the most connections.
+ *
+ * If the slots for authenticated connections are full when the new connection authenticates, one
+ * connection must be closed. It is taken from the user with the most connections if that user has
+ * more than twice as many as the new connection's user, and otherwise from the new connection's own
+ * user. An idle connection is preferred. If there is none, a busy connection is closed, but only if
+ * its user or host has more than twice as many connections as the new connection's user or host.
+ * Otherwise the new connection itself is closed.
  */
 export class ConnectionBudget {
   open = 0;
   refused = 0;
-  /** Excludes connections that were closed to make room. */
+  /** The open connections, except those that are being closed to make room. */
   readonly #places = new Map<Socket, Place>();
   readonly #unauthenticated = new Group();
   readonly #users = new Group();

@@ -13,10 +13,10 @@ const MAX_ROUNDS = 50;
 const UNAUTHENTICATED_COST = 4;
 
 /**
- * A queue in which groups take turns, and within each group its subgroups (deficit round robin).
- * New groups alternate with those that have had a turn. So a client that asks for little does not
- * wait for a full round of busy clients, and no client starves. Items with the same path keep their
- * order.
+ * A queue in which groups take turns, and the subgroups of each group take turns in the same way
+ * (deficit round robin). New groups alternate with those that have had a turn. So a client that
+ * asks for little does not wait for a full round of busy clients, and no client starves. Items with
+ * the same path keep their order.
  *
  * Invariant: each group is in one of `#current`, `#new`, `#old`. Only `#current` may be empty.
  */

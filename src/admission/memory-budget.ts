@@ -49,8 +49,9 @@ const READ_GRACE_MS = 3_000;
  */
 const MAX_READ_MS = 30_000;
 /**
- * A client may read nothing for this time while the budget is over its limit. It is long because
- * socket buffers and HTTP/2 windows show the progress of a slow client only in steps of megabytes.
+ * How long a client may go without reading while the budget is over its limit. The time is long
+ * because socket buffers and HTTP/2 windows let the member see a slow client's progress only in
+ * steps of megabytes.
  */
 const MAX_READ_PAUSE_MS = 20_000;
 /** How often the clients are checked while responses wait, or the budget is over its limit. */
@@ -63,8 +64,8 @@ export interface Evictable {
   /** Rejects requests that were not executed yet, until about `bytes` are released. */
   rejectRequests(bytes: number): void;
   /**
-   * Closes the connection. May be called within any charge, so the connection must end its calls
-   * asynchronously.
+   * Closes the connection. The budget may call this in the middle of any operation that charges
+   * memory, so the connection must end its calls asynchronously.
    */
   evict(): void;
 }
@@ -83,7 +84,7 @@ export interface MemoryBudgetOptions {
 interface Waiter {
   readonly owner: Owner;
   readonly hasRoom: () => boolean;
-  /** Null when it no longer waits. */
+  /** The callback to run when there is room. Null once the wait has been cancelled. */
   run: (() => void) | null;
 }
 
@@ -126,7 +127,7 @@ export class MemoryBudget {
   readonly held = new CallerTree();
   /** The sum of the `reservedBytes` of all connections. */
   reservedBytes = 0;
-  /** Keyed by the connection id in the owner. */
+  /** The open connections, by `Owner.connectionId`. */
   readonly #connections = new Map<unknown, ConnectionMemory>();
   #lastId = 0;
   #isEnforcing = false;
@@ -142,7 +143,7 @@ export class MemoryBudget {
    */
   #isBacklogFirst = false;
   #stopChecking: (() => void) | null = null;
-  /** Clock reading (ms). */
+  /** The clock reading (ms) at the last check for slow readers. */
   #checkedAt = 0;
   readonly #isAuthEnabled: () => boolean;
   readonly #log: LimitedLog;
@@ -223,7 +224,8 @@ export class MemoryBudget {
       }
       if (this.scheduler.isOver) return true;
     }
-    // The new queue keeps the order of this search, in which owners that had room came last.
+    // Queue the remaining waiters again, in the order in which this search visited them. In that
+    // order, the owners that have just been served come last.
     this.#waiters = new FairQueue();
     for (const waiter of passed) {
       this.#waiters.push(waiter.owner.path, waiter, this.#isBacklogFirst);
@@ -256,8 +258,8 @@ export class MemoryBudget {
 
   /**
    * Chooses the connection to evict. The connection that was just charged is spared unless it is
-   * large. Otherwise many small connections could keep out every request that is larger than they
-   * are.
+   * large. Without this rule, many small connections could fill the budget, and every larger
+   * request would be evicted as soon as it arrived.
    */
   #victimFor(charged: ConnectionMemory): ConnectionMemory {
     const sparedBytes = charged.heldBytes <= this.quarterBytes / 2 ? charged.heldBytes : 0;
@@ -301,8 +303,9 @@ export class MemoryBudget {
   }
 
   /**
-   * Evicts the connections in `slow` that belong to the user with the most unread bytes in
-   * `readers`.
+   * Finds the user with the most unread bytes in `readers`, and evicts one of that user's
+   * connections in `slow`. Repeats this until `isEnough` returns true or there is no such
+   * connection.
    */
   #evictReaders(
     slow: readonly ConnectionMemory[],

@@ -93,8 +93,8 @@ export class TurnScheduler implements Slice {
   }
 
   /**
-   * A slice as long as a whole turn, starting now, for a step that must make progress even when
-   * turns are full.
+   * Returns a slice that starts now and is as long as a whole turn. It is meant for a step that
+   * must make progress even when other tasks use up every turn.
    */
   wholeTurn(): Slice {
     const { clock } = this;

@@ -18,9 +18,9 @@ import { StatusError } from './errors.js';
 import { HAS_LEADER } from './interceptors/interceptors.js';
 
 /**
- * Gives in-process callers (embedded nodes and the member's own recipes) access to the services
- * without gRPC. They pass the same bytes to the same handlers as a network connection, so limits
- * and errors are the same.
+ * Gives in-process callers (embedded nodes, and the member's Lock and Election services) access to
+ * the services without gRPC. They pass the same bytes to the same handlers as a network connection,
+ * so limits and errors are the same.
  */
 export class LocalServices {
   readonly limit: ReceiveLimit;

@@ -27,8 +27,8 @@ export interface BackupName {
   /** The timeline id, or the cluster id if the cluster has no timeline id. */
   readonly timelineId: bigint;
   /**
-   * The timelines that the backup's timeline follows, parent first. Names from release 0.2.0 list
-   * none.
+   * The earlier timelines that the backup's timeline follows (supersedes), parent first. Names from
+   * release 0.2.0 list none.
    */
   readonly after: readonly bigint[];
   /**
@@ -132,10 +132,11 @@ export function scheduledAmong<T extends { readonly name: string }>(files: reado
 }
 
 /**
- * Returns the backups in one store that a restore must consider. A name that an operator has chosen
- * does not show how new the data are. Such a file is ignored if the newest backup was stored after
- * it. Otherwise the restore waits for an operator to choose. Safety backups are always ignored,
- * because they contain data that an operator has discarded, possibly in another cluster.
+ * Returns the backups in one store that a restore must consider. A file with a non-standard name,
+ * which an operator has chosen, does not show how new its data are. Such a file is ignored if the
+ * newest backup with a standard name was stored later. Otherwise the restore waits for an operator
+ * to choose. Safety backups are always ignored, because they contain data that an operator has
+ * discarded, possibly in another cluster.
  */
 export function candidatesAmong<T extends { readonly name: string; readonly modifiedTime: number }>(
   files: readonly T[],
@@ -168,9 +169,9 @@ export function newestOfEach<T extends BackupName>(
 }
 
 /**
- * Returns the newest backup of each timeline that no other timeline follows. If there are several,
- * only an operator can decide which one to restore. Two timelines that each claim to follow the
- * other ran side by side, so neither is treated as following the other.
+ * Returns the newest backup of each timeline that is not listed as `after` by another timeline's
+ * backups. If there are several, only an operator can decide which one to restore. If two timelines
+ * list each other, they were running at the same time, so neither supersedes the other.
  */
 export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   const links = backups.flatMap(({ timelineId, after }) => after.map((id) => [timelineId, id]));
@@ -180,16 +181,17 @@ export function lastBackups<T extends BackupName>(backups: readonly T[]): T[] {
   );
   const newest = newestOfEach(backups, ({ timelineId }) => timelineId);
   const last = newest.filter(({ timelineId }) => !followed.has(timelineId));
-  // The timelines can form a cycle only if the names were edited manually.
+  // `last` is empty if the timelines form a cycle, which happens only if the names were edited
+  // manually.
   return last.length > 0 ? last : newest;
 }
 
 /**
  * Returns the timelines that the next backup of this timeline lists as `after`:
- * - its parent,
- * - the timelines whose backups claim to follow this timeline, although this one is still running,
- *   and
- * - the timelines in `past` that nothing else in the store follows.
+ * - the parent of this timeline,
+ * - every timeline whose backups list this one as `after` although this one is still running (when
+ *   two timelines list each other, neither supersedes the other), and
+ * - the timelines in `past` that no other timeline in the store has superseded.
  *
  * @param past the timelines that this one was created from or has replaced, parent first
  */
@@ -208,8 +210,8 @@ export function timelinesBefore(
 
 /**
  * Returns the backups to remove after `written` was stored. `written` and the most recent backups
- * before it are kept, `count` in total. Backups of other timelines are also kept, and so are
- * backups with newer data, which the cluster has lost.
+ * before it are kept, `count` in total. Backups of other timelines are also kept. So are backups
+ * with newer data than `written`, because they contain changes that the cluster has lost.
  *
  * @param count 0 keeps all backups
  */

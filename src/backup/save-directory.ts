@@ -22,12 +22,14 @@ import { completeRestore } from './format/uploaded.js';
 import { backupChunks } from './format/writer.js';
 
 /**
- * Writes a backup of a stopped member. Works on a copy of the data next to `backup`, because
- * opening a damaged LevelDB database deletes the parts that cannot be read.
+ * Writes a backup of a stopped member. It first copies the data to a temporary directory next to
+ * `backup`, and works on that copy, because opening a damaged LevelDB database deletes the parts
+ * that cannot be read.
  *
  * @param onProgress if it throws, nothing is saved
- * @returns the revision, and in `loss` why the backup may lack writes that the member had stored
- * @throws ConfigError, LogElsewhereError, and DamageError for the key space
+ * @returns the revision, and `loss`, which explains why the backup may lack writes that the member
+ *   had stored
+ * @throws ConfigError, LogElsewhereError, and DamageError if the key space is damaged
  */
 export async function saveDirectory(
   dataDir: string,
@@ -82,8 +84,8 @@ export async function saveDirectory(
 }
 
 /**
- * Linux often mounts a damaged file system read-only. No member can run there, so no lock is
- * needed.
+ * Locks the data directory, unless its file system is read-only, which is how Linux often mounts a
+ * damaged one. No member can run on a read-only file system, so no lock is needed there.
  */
 async function lockUnlessReadOnly(dataDir: string): Promise<() => Promise<void>> {
   const failure = await access(dataDir, constants.W_OK).catch((thrown: unknown) => thrown);
@@ -125,7 +127,8 @@ async function copyLog(original: Disk, copy: Disk): Promise<LogRemains | string>
 }
 
 /**
- * Applies the readable log entries that follow the key space. The log does not have to be intact.
+ * Applies the readable log entries that the key space has not applied yet. The log does not have to
+ * be intact.
  *
  * @param log the log, or the reason why it cannot be read
  * @throws DamageError, DamagedStoreError when the key space is damaged

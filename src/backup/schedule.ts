@@ -28,8 +28,8 @@ const PUBLICATION_POLL_MS = 100;
 /** How often a waiting schedule checks whether the member's state has changed. */
 const STATE_POLL_MS = 1_000;
 /**
- * The grace period during which a member waits for the member whose turn it is. It is this fraction
- * of the interval, within the limits below.
+ * How long a member waits for another member's overdue backup before it writes one itself. This
+ * grace period is a fraction of the backup interval, within the limits below.
  */
 const GRACE_PART = 0.2;
 const MIN_GRACE_MS = 5_000;
@@ -50,7 +50,7 @@ export interface BackupPorts {
   /** In milliseconds since 1970, for file names. */
   readonly wallClock: () => number;
   readonly logger: Logger;
-  /** @param signal cancels its requests */
+  /** @param signal cancels the requests to the store */
   readonly openStore: (signal: AbortSignal) => Promise<BackupStore>;
 }
 
@@ -84,15 +84,15 @@ export class ScheduledBackups {
   readonly counts = {
     completed: 0,
     failed: 0,
-    /** Start of the latest backup of any member, in milliseconds since 1970. Null: no backup. */
+    /** When the latest backup of any member started, in ms since 1970. Null if there is none. */
     latestTime: null as number | null,
     latestBytes: 0,
   };
   readonly #stopping = new AbortController();
   readonly #graceMs: number;
   /**
-   * The clock time (ms) at which the schedule started, or at which the timeline was last found to
-   * have lost its backups.
+   * The clock time (ms) at which the schedule started. It is reset when the store turns out to have
+   * no backup of the current timeline any more.
    */
   #startedAt: number;
   #running: Promise<number> | null = null;
@@ -143,7 +143,8 @@ export class ScheduledBackups {
     const latest = this.#latest?.timelineId === this.#timelineId ? this.#latest : undefined;
     const ageMs = now - (this.#latest?.begunAt ?? this.#startedAt);
     const maxAgeMs = 2 * (this.plan.intervalMs + 2 * this.#graceMs);
-    // A cluster that was stopped for a long time gets a short grace period for its first backup.
+    // Do not report the backup as overdue right after the start, so that a cluster that was stopped
+    // for a long time has time to write its first backup.
     const isOverdue = ageMs > maxAgeMs && now - this.#startedAt > Math.min(CHECK_MS, maxAgeMs);
     return {
       ageSeconds: latest ? secondsSince(latest.begunAt) : -1,
@@ -191,8 +192,8 @@ export class ScheduledBackups {
   async #backUpIfDue(): Promise<number> {
     const { clock, logger, openStore } = this.ports;
     try {
-      // Until a member has published itself, it may not know its timeline, which is part of every
-      // backup name.
+      // Wait until the member has published its name and client URLs to the cluster. Before that,
+      // it may not know its timeline, which is part of every backup name.
       while (!this.member.isPublished) {
         await this.#requireCurrentData();
         await clock.sleep(PUBLICATION_POLL_MS);
@@ -216,8 +217,9 @@ export class ScheduledBackups {
       const err = asError(thrown);
       this.counts.failed++;
       this.#error = { text: err.message, at: clock.now() };
-      // A missing leader does not mark the backups as failing. The status reports it separately,
-      // and must not blame the backups once there is a leader again.
+      // Do not mark the backups as failing if the only cause is that there is no leader.
+      // `raftkv status` reports that separately, and must not report failing backups once there is
+      // a leader again.
       this.#isFailing ||= err.message !== NO_LEADER;
       logger.error({ err, directory: this.plan.directory }, 'backup failed, retrying later');
       return Infinity;
@@ -258,8 +260,8 @@ export class ScheduledBackups {
   }
 
   /**
-   * Whether the backup belongs to this member's timeline. If a key is configured, a restore also
-   * requires the backup to be encrypted.
+   * Whether the backup belongs to this member's timeline and, if a backup key is configured, is
+   * encrypted. A restore accepts no unencrypted backup in that case.
    */
   #isRestorable({ timelineId, name }: ScheduledBackup, store: BackupStore): boolean {
     return timelineId === this.#timelineId && name.endsWith(store.suffix);
@@ -295,9 +297,9 @@ export class ScheduledBackups {
 
   async #write(store: BackupStore, stored: readonly ScheduledBackup[]): Promise<ScheduledBackup> {
     const { clock, wallClock, logger } = this.ports;
-    // Use the time of the listing as the start time. If another member begins a backup at this
-    // moment, it is dated in the same way here, so both members see the two backups in the same
-    // order.
+    // Use the time of the listing as the start time. If another member begins a backup at the same
+    // moment, `#estimateStart` dates that backup to this listing too. Both members then see a tie,
+    // and break it in the same way.
     const begunAt = this.#listed.at;
     const time = wallClock();
     await this.#requireCurrentData();

@@ -12,7 +12,10 @@ import { interruption } from './processes.js';
 
 export const keyFile = value('path to the key for encrypted backups, created by age-keygen');
 
-/** For commands that read a backup. When run in a member's environment, they use its key. */
+/**
+ * The key file flag of the commands that read a backup. It defaults to the environment variable
+ * that also gives a member its key.
+ */
 export const keyFileOrVariable = parsed(
   (text) => text || (process.env['RAFTKV_BACKUP_KEY_FILE'] ?? ''),
   `${keyFile.describe}; default: RAFTKV_BACKUP_KEY_FILE`,
@@ -74,8 +77,10 @@ export async function findBackup(store: BackupStore, name: string | null): Promi
 }
 
 /**
- * Runs `use` with the path of a backup, or of a copy if it is encrypted or in a bucket.
- * @param handlesSignals whether `use` stops by itself on a signal. Otherwise the program exits
+ * Runs `use` with the path of a backup, or of a temporary copy if the backup is encrypted or in a
+ * bucket.
+ * @param handlesSignals whether `use` stops by itself on a signal such as SIGINT. If not, the
+ *   signal removes the copy and exits the program
  */
 export async function withLocalFile<T>(
   store: BackupStore,

@@ -35,9 +35,9 @@ export interface MemberView extends DescribedMember {
 }
 
 /**
- * Asks one of the endpoints about all members, because their client URLs may be unreachable from
- * here. The members that do not respond to that endpoint are asked directly, to find out why. The
- * result is sorted by name.
+ * Asks one of the endpoints about all members, because the members' own client URLs may be
+ * unreachable from this machine. The members that do not respond to that endpoint are asked
+ * directly, to find out why. The result is sorted by name.
  *
  * @throws ClientError when no endpoint answers; Failure when a login fails for lack of a leader
  */
@@ -87,7 +87,10 @@ export async function viewCluster(globals: Globals) {
   return { ...described, members: members.sort((a, b) => (a.name < b.name ? -1 : 1)) };
 }
 
-/** @param asked the options for the request. One of their endpoints is asked about the cluster */
+/**
+ * Asks one member to describe the cluster.
+ * @param asked the global options, with the endpoints from which that member is chosen
+ */
 function describeCluster(asked: Globals, globals: Globals) {
   return withClient(asked, async (client) => {
     const { clusterId, memberId } = (await client.call(MaintenanceService.Status, {})).header;
@@ -104,9 +107,9 @@ function describeCluster(asked: Globals, globals: Globals) {
 }
 
 /**
- * Asks each member directly for its status. This is the fallback if the `Members` call fails: etcd
- * lacks that method, and a raftkv member may wait longer for its peers than this command waits for
- * the member.
+ * Asks each member directly for its status. This is the fallback if the `Members` call fails. That
+ * call always fails on etcd, which lacks the method. On raftkv it can time out while the member is
+ * still waiting for its peers.
  */
 async function askEachMember(client: Client, globals: Globals): Promise<MembersResponse> {
   const listed = await client.call(ClusterService.MemberList, {}, { requireLeader: false });
@@ -181,9 +184,9 @@ async function throwIfWaiting(globals: Globals): Promise<void> {
 }
 
 /**
- * Explains a failed login. A login needs a cluster that can commit, but MissingVoters needs no
- * login, so the error can still name the missing voters. Does nothing if the call failed for
- * another reason.
+ * Throws a more helpful error if a login has failed because the cluster cannot commit. The error
+ * names the missing voters, which the MissingVoters call reports without a login. Does nothing if
+ * the login has failed for another reason.
  */
 async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promise<void> {
   const isLeaderless = hasReason(thrown, 'NO_LEADER');

@@ -8,7 +8,10 @@ import type { CommandLine } from './parse.js';
  * from it.
  */
 export interface Declaration<Declared extends Flags> {
-  /** Name and arguments: `get <key> [range_end]`. A last `...` stands for any number. */
+  /**
+   * The name and arguments, such as `get <key> [range_end]`. A trailing `...` stands for any number
+   * of arguments.
+   */
   readonly usage: string;
   /** The first sentence is also shown in the list of all commands. */
   readonly description: string;
@@ -21,7 +24,10 @@ export interface Declaration<Declared extends Flags> {
   readonly maxOwnArgs?: number;
   /** The command also accepts the flags of `raftkv server`. */
   readonly hasServerFlags?: true;
-  /** What to do if no endpoint answers, where the usual advice would mislead. */
+  /**
+   * The advice to print if no endpoint answers. Set it if the default advice would be misleading
+   * for this command.
+   */
   readonly unreachableAdvice?: string;
 }
 
@@ -66,14 +72,17 @@ export type Format = (typeof FORMATS)[number];
 /** The global options. */
 export interface Globals {
   readonly endpoints: readonly string[];
-  /** The data directory of the embedded member that the command uses. It is the only endpoint. */
+  /**
+   * If the command uses an embedded member, its data directory, which is then the only entry in
+   * `endpoints`.
+   */
   readonly embeddedDir: string | null;
   readonly dialTimeoutMs: number;
   readonly commandTimeoutMs: number;
   readonly format: Format;
   /** Print keys and values as \x00 escapes, and IDs in hexadecimal. */
   readonly hex: boolean;
-  /** Null: no TLS, except for https endpoints. */
+  /** If null, TLS is used only for https endpoints. */
   readonly tls: TlsOptions | null;
   readonly auth?: Login | Token | undefined;
 }

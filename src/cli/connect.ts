@@ -85,8 +85,8 @@ export async function askEach<T>(
 }
 
 /**
- * Runs a long-running command. It survives failures of members, but needs a reachable member when
- * it starts.
+ * Like `withClient`, for a long-running command. Such a command survives failures of members, but
+ * needs a reachable member when it starts.
  */
 export function withLongRunningClient<T>(
   globals: Globals,

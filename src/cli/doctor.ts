@@ -69,8 +69,8 @@ async function checkMember(call: Invocation): Promise<Finding[]> {
   const own = { ...globals, tls: globals.tls ?? ownClientTls(config, endpoint) };
   const { answers, failures } = await askForStatus(own, [endpoint]);
   const failure = failures[0]?.error;
-  // With authentication enabled, a running member may reject the call, or reject the login if it
-  // has no leader.
+  // Some errors also show that the member is running. With authentication enabled, it may reject
+  // the call, or reject the login because it has no leader.
   const isRunning = failure
     ? isRejection(failure) || hasReason(failure, 'NO_LEADER') || failure instanceof WaitingError
     : answers[0]?.answer.header.memberId === memberId;
@@ -99,7 +99,7 @@ async function checkMember(call: Invocation): Promise<Finding[]> {
     }),
     await tryBackupDir(config),
     checkRestoreSource(config),
-    // A running member occupies its own ports.
+    // Skip the port check if the member is running, because it occupies the ports itself.
     isRunning ? [] : await checkPorts(config),
     await checkPeers(config, cluster.members, globals.dialTimeoutMs),
     cluster.findings,
@@ -173,7 +173,10 @@ function judgeSpace(freeBytes: number, quotaBytes: number, path: string): Findin
   return warning('free space', `${found} is less than the quota`, advice);
 }
 
-/** This is only a warning, because the file or folder needs to exist on just one member. */
+/**
+ * Checks that the path in --restore-from exists. A missing path is only a warning, because the file
+ * or folder needs to exist on just one member.
+ */
 function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   if (restoreFrom === null || parseS3Url(restoreFrom) !== null) return [];
   if (restoreFrom === NO_RESTORE || fs.existsSync(restoreFrom)) return [];
@@ -202,7 +205,7 @@ async function measureSyncs(directory: string): Promise<number[]> {
   }
 }
 
-/** etcd recommends this limit. */
+/** The limit for the median latency of a synced write. etcd recommends this value. */
 const MAX_MEDIAN_MS = 10;
 
 export function judgeDisk(timesMs: readonly number[], directory: string): Finding {

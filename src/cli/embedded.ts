@@ -22,8 +22,8 @@ export const embeddedFlags = {
  */
 const CONFLICTING = ['endpoints', 'discovery-srv', 'user', 'auth-jwt-token'];
 /**
- * The commands that have a --data-dir of their own and also call a member. The other commands with
- * their own --data-dir, such as `dev`, are not clients.
+ * The commands that declare their own --data-dir flag and also act as clients of a member. The
+ * other commands with their own --data-dir, such as `dev`, are not clients.
  */
 const CLIENTS_WITH_DATA_DIR = ['doctor', 'snapshot save', 'snapshot restore'];
 

@@ -21,7 +21,7 @@ export function releaseOutputFilesAtExit(): void {
       try {
         closeSync(descriptor);
       } catch {
-        // The descriptor is closed even if the disk reports an error.
+        // Ignore the error. The descriptor is closed even if the disk reports one.
       }
       // The system assigns the lowest free descriptor, which is the one that was just closed.
       openSync(devNull, 'w');
@@ -35,9 +35,10 @@ export function releaseOutputFilesAtExit(): void {
  * in the meantime. Logging may block too.
  */
 export function startExitWatchdog(): void {
-  // `cat` reads a pipe from this process, so it ends when this process does. The watchdog is a
-  // shell script because it inherits the open files of LevelDB, and should release them within
-  // milliseconds. If the `timeout` command is not installed, the watchdog does nothing.
+  // `cat` reads a pipe from this process, so `cat` ends when this process does. The watchdog
+  // inherits the open files of LevelDB, and holds them until it exits. It is a shell script so that
+  // it can exit within milliseconds. If the `timeout` command is not installed, the watchdog does
+  // nothing.
   const script =
     `timeout ${EXIT_TIMEOUT_MS / 1000} cat; ` +
     `case $? in 124 | 143) kill -KILL ${process.pid} ;; esac`;

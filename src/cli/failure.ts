@@ -8,10 +8,11 @@ export const ExitCode = {
   unhealthy: 5,
   /** A watch or another long-running command was interrupted. */
   interrupted: 5,
-  /** `status`: the cluster serves, but needs an operator. */
+  /** `raftkv status` found that the cluster serves requests, but needs an operator's attention. */
   degraded: 6,
   /**
-   * `lock` terminated its command because the lock was lost or at risk. EX_TEMPFAIL in sysexits.h.
+   * `raftkv lock` terminated the user's command because the lock was lost or at risk. The value is
+   * EX_TEMPFAIL of sysexits.h.
    */
   lockLost: 75,
   badArguments: 128,

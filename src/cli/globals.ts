@@ -103,7 +103,10 @@ function readVariables(): Map<string, string> {
   return texts;
 }
 
-/** Expands --cert-dir into the flags that it stands for, so that they override the environment. */
+/**
+ * Expands --cert-dir into --cacert, --cert and --key, so that a --cert-dir on the command line
+ * overrides the environment variables for those flags.
+ */
 function withFiles(texts: ReadonlyMap<string, string>): ReadonlyMap<string, string> {
   const folder = texts.get('cert-dir') ?? '';
   if (folder === '') return texts;

@@ -26,7 +26,7 @@ const listenUrls = [
 const [chosen = ''] = ['http:', 'unix:', 'https:', 'unixs:'].flatMap((scheme) =>
   listenUrls.filter((listen) => listen.toLowerCase().startsWith(scheme)),
 );
-/** Undefined unless it is a Unix domain socket. */
+/** The path of the Unix domain socket, or undefined if the chosen URL is not a socket. */
 const socketPath = /^unixs?:\/\/(.+)$/i.exec(chosen)?.[1];
 // For a socket, only the scheme of the URL matters.
 const origin = chosen.replace(/^unix(s?):.*/i, 'http$1://localhost');

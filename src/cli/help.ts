@@ -122,7 +122,10 @@ const serverFlags = Object.fromEntries(
   }),
 );
 
-/** Omits the aliases, because yargs would complete short flags with two dashes. */
+/**
+ * The flags that shell completion offers for a command. Their one-letter aliases are omitted,
+ * because yargs would offer them with two dashes.
+ */
 function completedFlags({ flags, hasServerFlags }: Command): Record<string, Options> {
   const all = { ...globalFlags, ...embeddedFlags, ...(hasServerFlags && serverFlags), ...flags };
   return Object.fromEntries(

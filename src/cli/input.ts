@@ -5,7 +5,10 @@ import type { Login } from '../client/types.js';
 import { badArguments, commandError } from './failure.js';
 import { note } from './output.js';
 
-/** The lines of stdin. A command that stops reading does not wait for the end of the input. */
+/**
+ * Yields the lines of stdin. If the caller stops reading early, stdin is released, so that the
+ * program can exit before the input ends.
+ */
 export async function* linesOfStdin(output?: Writable): AsyncGenerator<string, void> {
   const lines = createInterface({ input: process.stdin, output, terminal: output !== undefined });
   lines.once('SIGINT', () => lines.close());

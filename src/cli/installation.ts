@@ -32,7 +32,8 @@ export async function readConfig({ args: [file], serverFlags }: Invocation) {
 export function ownEndpoint(config: ServerConfig): string {
   const [at] = config.advertiseClientUrls;
   if (at === undefined || !isWildcard(at.host)) return at?.url ?? '';
-  // A replica replaces the wildcard in its client URL with its peer URL's host or its own address.
+  // A replica that advertises a wildcard address replaces it with the host of its peer URL, or else
+  // with its own address. Do the same here, with localhost as its own address.
   const named = config.initialAdvertisePeerUrls.find(({ host }) => !isWildcard(host));
   return withHost(at, named?.host || 'localhost').url;
 }
@@ -47,7 +48,8 @@ export function ownClientTls(config: ServerConfig, endpoint: string): TlsOptions
   if (isAuto) return { insecureSkipVerify: true };
   const read = (file: NamedFile | null): string => (file ? readFileSync(file.path, 'utf8') : '');
   try {
-    // No option names the CA of the server certificate, so we trust the certificate itself.
+    // No option names the CA that signed the server certificate, so also trust that certificate
+    // directly.
     const trusted = [cert, ca, config.peerTls.ca].map(read).join('\n');
     return { ca: trusted, cert: read(clientCert), key: read(clientKey) };
   } catch {
@@ -101,8 +103,8 @@ export const error = finding('error');
 /** How long a store may take for all steps of `tryBackupDir`. */
 const PROBE_TIMEOUT_MS = 20_000;
 /**
- * The size of the test file's content. It is the smallest that is accepted as a backup, because the
- * content before a backup's hash must be a multiple of this size.
+ * The size of the test file's content, without its hash. The store verifies the file like a backup,
+ * whose size without the hash must be a multiple of 512 bytes.
  */
 const PROBE_BYTES = 512;
 
@@ -124,7 +126,8 @@ export async function tryBackupDir(config: ServerConfig): Promise<Finding[]> {
       await tryRemove();
       throw thrown;
     });
-    // A member that keeps all backups needs no permission to remove one.
+    // Ignore a failed removal if the member keeps all backups, because it then needs no permission
+    // to remove files.
     await (retention === 0 ? tryRemove() : store.remove(name));
     return [ok('backups', `${directory} can be written and read`)];
   } catch (thrown) {

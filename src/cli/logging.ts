@@ -37,7 +37,8 @@ export function openLogger(config: LoggingConfig): Logger {
 
 /** Writes synchronously, because the last messages before a crash are the most important ones. */
 function openOutput(name: string, rotation: LogRotation | null): DestinationStream {
-  // etcd writes to the journal directly. We write to stderr, which systemd collects.
+  // For the output `systemd/journal`, etcd writes to the journal directly. We write to stderr,
+  // which systemd collects.
   if (isStream(name)) return standardStream(name === 'stdout' ? 1 : 2);
   try {
     const file = new LogFile(name, rotation);
@@ -133,7 +134,10 @@ export class LogFile {
       .catch((thrown: unknown) => this.#report(thrown));
   }
 
-  /** Removes and compresses old files. A compression that a crash has interrupted is repeated. */
+  /**
+   * Removes the rotated files that exceed the limits, and compresses the others if that is enabled.
+   * A compression that a crash has interrupted is repeated.
+   */
   async #clean(): Promise<void> {
     const { maxage = 0, maxbackups = 0, compress } = this.rotation ?? {};
     const { dir, name, ext } = parse(resolve(this.path));

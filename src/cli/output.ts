@@ -200,7 +200,7 @@ const REDRAW_MS = 200;
 /** Moves the cursor to the beginning of the line, and erases the line. */
 const ERASE = '\r\x1b[K';
 
-/** Nested work does not get its own progress line. */
+/** Whether a progress line is being shown. If so, a nested `withProgress` shows no second one. */
 let isShown = false;
 
 /**
@@ -219,7 +219,7 @@ export async function withProgress<T>(
   let amount = '';
   const draw = (): void => {
     const line = `${activity}: ${amount}${Math.floor((performance.now() - beganMs) / 1000)} s`;
-    // A line that wraps cannot be erased.
+    // Cut the line to the width of the terminal, because a line that wraps cannot be erased.
     stderr.write(ERASE + line.slice(0, (stderr.columns || 80) - 1));
   };
   draw();

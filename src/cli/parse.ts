@@ -73,8 +73,8 @@ export function parseCommandLine(words: readonly string[], syntax: Syntax): Comm
 /** Returns null if the last word is a flag that lacks its value. */
 function parseWords(words: readonly string[], syntax: Syntax): CommandLine | null {
   const { flags, server } = syntax;
-  // Tell yargs that every flag takes one value. The names are also taken from the words themselves,
-  // because the server accepts former names of flags that no table lists.
+  // Tell yargs that every flag takes one value. Include the flag names that occur in `words`,
+  // because the server also accepts former names of its flags, which are not in `flags`.
   const names = [...Object.keys(flags), ...words.map(nameIn)];
   const aliases = Object.entries(flags).map(([name, { alias = [] }]) => [name, alias] as const);
   const { argv, error } = parser.detailed(
@@ -103,23 +103,27 @@ function parseWords(words: readonly string[], syntax: Syntax): CommandLine | nul
 }
 
 /**
- * Adapts Go's syntax of flags for yargs. If yargs finds that the word is not a flag, as in
- * `--password -x`, `restore` undoes this.
+ * Rewrites a word from Go's flag syntax into a form that yargs parses in the same way. If the word
+ * turns out not to be a flag, such as `-x` in `--password -x`, `restore` undoes the rewrite.
  */
 function adapt(word: string, syntax: Syntax): string {
   if (!word.startsWith('-') || word === '-' || word === '--') return word;
   const isBoolean = isBooleanFlag(word, syntax);
-  // A boolean takes a value only after `=`. Otherwise `get --prefix true` would lose its key.
+  // Give a bare boolean flag a placeholder value, so that it does not take the next word as its
+  // value. Otherwise `get --prefix true` would lose its key.
   if (isBoolean && !word.includes('=')) return `${word}=${MARK}`;
   if (isBoolean !== undefined) return word;
   // The value of a short flag needs no `=`, as in `-wjson`.
   const short = word.slice(0, 2);
   if (isBooleanFlag(short, syntax) === false) return `${short}=${MARK}${word.slice(2)}`;
-  // An unknown flag becomes a marked argument.
+  // Turn an unknown flag into an argument that starts with MARK, which `parseWords` reports.
   return MARK + word;
 }
 
-/** Undefined for an unknown flag. Like etcd, the server also accepts `-name` for `--name`. */
+/**
+ * Whether the word is a boolean flag. Returns undefined for an unknown flag. Like etcd, the server
+ * also accepts `-name` for `--name`.
+ */
 function isBooleanFlag(word: string, { flags, server }: Syntax): boolean | undefined {
   const name = nameIn(word);
   const [, own] =

@@ -96,12 +96,13 @@ export async function runServer(readFlags: () => serverFlags.FlagTexts): Promise
         : undefined;
     return await serve(loaded, serverFlags.etcdVariables(gathered), logger, reload);
   } catch (thrown) {
-    // After a failed start, writes or lookups may still hang in the thread pool.
+    // After a failed start, disk writes or DNS lookups may still hang in the thread pool and block
+    // the exit.
     if (!(thrown instanceof ConfigError)) startExitWatchdog();
     // Expected errors are printed as one line, without a stack trace.
     if (!(thrown instanceof RaftkvError)) throw thrown;
-    // docs/reference/errors.md explains the error codes. Configuration errors do not need an
-    // explanation.
+    // Append the error code, so that the user can look it up in docs/reference/errors.md. Omit it
+    // for configuration errors, which explain themselves.
     const isConfiguration = CONFIGURATION_CODES.has(thrown.code);
     note(`raftkv: ${thrown.message}${isConfiguration ? '' : ` (${thrown.code})`}`);
     return isConfiguration ? BAD_ARGUMENTS : exitCodeFor(thrown);
@@ -152,8 +153,8 @@ async function serve(
     aborted.abort();
   };
   let server: Server;
-  // This is called again after each rejoin, because the process then runs a new member, and its
-  // first member may never have become ready.
+  // This is called again each time the process rejoins the cluster as a new member, because the
+  // previous member may never have become ready.
   const reportReady = (): void =>
     void server.ready.then(() => {
       const { term, leaderId } = server.member.status();
@@ -290,16 +291,20 @@ function tuneMalloc(): void {
   }
 }
 
-/** V8 grows a semi-space by doubling it, so this threshold stops the growth at 8 MiB. */
+/**
+ * The semi-space stops growing once it is larger than this. V8 grows it by doubling, so it ends up
+ * at 8 MiB.
+ */
 const LARGE_SEMI_SPACE_BYTES = 6 * 2 ** 20;
 /** If garbage collections are more than this far apart, a larger young generation saves no time. */
 const IDLE_COLLECTION_MS = 2_000;
 
 /**
- * Has the effect of `--max-semi-space-size=8`, which V8 reads only when the process starts. Below
- * that size, the semi-space is allowed to grow only while the member is busy, because V8 would
- * otherwise double it for the objects created during startup. On Node.js 20 this function does
- * nothing, because the limit would cost too much speed there. See docs/decisions/0014.
+ * Limits the semi-space like `--max-semi-space-size=8`. That flag cannot be set here, because V8
+ * reads it only when the process starts. Below 8 MiB, the semi-space is allowed to grow only while
+ * the member is busy, because V8 would otherwise double it for the objects created during startup.
+ * On Node.js 20 this function does nothing, because the limit would cost too much speed there. See
+ * docs/decisions/0014.
  *
  * @returns a function to call when the member has started
  */

@@ -64,7 +64,7 @@ interface Request<T> {
   readonly send: (channel: Channel, call: ChannelCall) => Promise<T>;
 }
 
-/** Sends calls and opens streams, each to the next endpoint. */
+/** Sends calls and opens streams. Each one goes to the endpoint that `endpoints` selects next. */
 export class Calls {
   #retryBudget = MAX_RETRY_BUDGET;
 
@@ -78,9 +78,9 @@ export class Calls {
 
   /**
    * Sends a request to the next endpoint, and then to the others as long as the failures are
-   * `retryable`. When all have failed, it starts over if a member had no leader or `waitForReady`
-   * is set. After `too many requests` it backs off before it tries the next endpoint. Rejects with
-   * ClientError.
+   * `retryable`. When all endpoints have failed, the call starts over if a member had no leader or
+   * `waitForReady` is set. After a `too many requests` error, it backs off before it tries the next
+   * endpoint. Rejects with ClientError.
    */
   async call<Message, Response>(
     method: Method<Message, Response>,
@@ -212,7 +212,10 @@ export class Calls {
 
 /** Keeps one token for all calls of a client, because every member accepts the same token. */
 export class Authenticator {
-  /** Resolves to undefined if authentication is disabled. If null, the next call authenticates. */
+  /**
+   * The current token, which resolves to undefined if authentication is disabled. Null if the next
+   * call has to authenticate first.
+   */
   #token: Promise<string | undefined> | null = null;
 
   constructor(private readonly login: Login | Token) {}

@@ -11,7 +11,7 @@ export class ChannelError extends Error {
 export interface ChannelCall {
   /** Full method path, such as `/etcdserverpb.KV/Put`. */
   readonly path: string;
-  /** Infinity: no limit. */
+  /** The timeout of the call, or Infinity for none. */
   readonly timeoutMs: number;
   readonly signal?: AbortSignal | undefined;
   /**

@@ -37,7 +37,7 @@ export interface ClusterClientOptions {
   readonly random?: Random;
 }
 
-/** For `Login` and `Token`. */
+/** Validates the option `auth`, which must be a `Login` or a `Token`. */
 const AUTH = rule('{ username, password } or { token }, with strings', (value) => {
   if (!isObject(value)) return false;
   const names = Object.keys(value).sort().join();
@@ -109,8 +109,8 @@ export class ClusterClient extends Client {
 
   /**
    * Calls a method with a stream of responses, such as `MaintenanceService.Snapshot`. `onResponse`
-   * must process them synchronously, because there is no flow control. By default the call has no
-   * timeout. Rejects with ClientError, or with the error of `onResponse`.
+   * must process each response synchronously, because there is no flow control. By default the call
+   * has no timeout. Rejects with ClientError, or with the error of `onResponse`.
    */
   async receive<Request, Response>(
     method: Method<Request, Response>,

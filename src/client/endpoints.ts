@@ -18,11 +18,11 @@ const NO_ANSWER: readonly number[] = [Status.UNAVAILABLE, Status.DEADLINE_EXCEED
 
 /** One member, and what the client knows about its health. */
 class Endpoint {
-  /** Other endpoints are preferred until this time of the clock. */
+  /** The client prefers other endpoints until the clock reaches this time. */
   avoidUntil = -Infinity;
   /**
-   * Whether the endpoint could not be connected or a call to it got no answer. Other endpoints are
-   * preferred until it has answered a probe.
+   * Whether connecting to the endpoint failed, or a call to it got no answer. The client prefers
+   * other endpoints until this one has answered a probe.
    */
   isDown = false;
 
@@ -74,7 +74,7 @@ export class Endpoints {
     );
   }
 
-  /** Records how a call failed. */
+  /** Records that a call failed. Depending on the error, the client then avoids the endpoint. */
   onFailure(endpoint: Endpoint, { code }: ClientError): void {
     if (code === 'CLIENT_TIMEOUT' || code === 'CLIENT_UNREACHABLE') this.#setDown(endpoint);
     else if (code === 'CLIENT_UNAVAILABLE') this.#avoid(endpoint);
@@ -135,7 +135,10 @@ export class Endpoints {
   }
 }
 
-/** Throws the error of an aborted call, or one that groups the endpoints by failure reason. */
+/**
+ * Throws the error for a call that could connect to no endpoint. If the call was aborted, that is
+ * the abort error. Otherwise it is an error that lists the endpoints, grouped by why they failed.
+ */
 function rethrow(failures: readonly ClientError[]): never {
   const other = failures.find(({ code }) => code !== 'CLIENT_UNREACHABLE');
   if (other !== undefined) throw other;

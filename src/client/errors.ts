@@ -21,8 +21,8 @@ import { type ClientErrorReason, findReason } from './reasons.js';
  * | CLIENT_BAD_ENDPOINT | an endpoint is not host:port, or there is none   | no                |
  * | CLIENT_BAD_ARGUMENT | an option is unknown, or has an invalid value    | no                |
  *
- * With `isIdempotent`, the code describes a single attempt. Only `maybeApplied` covers all
- * attempts.
+ * A call with `isIdempotent` can make several attempts, and the code describes only one of them.
+ * Check `maybeApplied` to learn whether any attempt may have applied the write.
  */
 export type ClientErrorCode =
   | 'CLIENT_UNREACHABLE'
@@ -44,7 +44,10 @@ export class ClientError extends RaftkvError {
   readonly code: ClientErrorCode;
   /** Why the member refused the request, such as `PERMISSION_DENIED`. Null for other failures. */
   readonly reason: ClientErrorReason | null;
-  /** The last endpoint, as configured. All endpoints if none could be reached. */
+  /**
+   * The endpoint that the call tried last, as it was configured. If no endpoint could be reached,
+   * this lists all of them.
+   */
   readonly endpoint: string;
   /** The call can be repeated safely and may succeed later. */
   readonly retryable: boolean;
@@ -96,7 +99,10 @@ export function aborted(endpoint: string, signal?: AbortSignal, maybeApplied = f
   return new ClientError('CLIENT_ABORTED', message, details);
 }
 
-/** Waits for a promise that other callers share. The signal ends only this wait. */
+/**
+ * Waits for a promise that other callers share. The signal ends this caller's wait, but does not
+ * cancel the shared work.
+ */
 export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undefined): Promise<T> {
   if (signal === undefined) return shared;
   return new Promise((resolve, reject) => {
@@ -112,8 +118,8 @@ export function unlessAborted<T>(shared: Promise<T>, signal: AbortSignal | undef
 const STREAM_REFUSED = 'Stream refused by server';
 
 /**
- * The error messages that prove that a write was not executed, although their status code alone
- * would leave that open.
+ * The error messages which prove that a write was not executed. From their status code alone, the
+ * client could not tell.
  */
 const NOT_APPLIED = [
   EtcdError.noLeader,
@@ -123,7 +129,10 @@ const NOT_APPLIED = [
   STREAM_REFUSED,
 ];
 
-/** Definite rejections that etcd sends with status UNKNOWN. */
+/**
+ * Messages which mean that the request was definitely rejected, although etcd sends them with the
+ * status UNKNOWN.
+ */
 const REJECTIONS = new Set<string>([
   EtcdError.tooManyRequests,
   EtcdError.notEnoughStarted,
@@ -146,17 +155,20 @@ export function ignoreReason(reason: ClientErrorReason) {
   };
 }
 
-/** Part of error messages: how to find the client port. */
+/** A hint for error messages that tells the user how to find the client port. */
 export const CLIENT_PORT_HINT =
   'endpoints are the URLs of --listen-client-urls, port 2379 by default';
 
-/** The answer of a gRPC server without etcd's services, such as the peer port of a member. */
+/**
+ * Matches the error message of a gRPC server that does not offer etcd's services, for example when
+ * a client connects to the peer port of a member.
+ */
 const UNKNOWN_SERVICE =
   /^(?:unknown service |The server does not implement the method \/)(etcdserverpb\.\w+)/;
 
 /**
- * Converts the error of a call or a stream. Rethrows all other errors, because they are bugs or
- * come from the application.
+ * Converts the error of a gRPC call or stream to a ClientError. Rethrows any other kind of error,
+ * because that is a bug or comes from the application.
  *
  * @param isWrite whether the request changes something and must not be applied twice
  */

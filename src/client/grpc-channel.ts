@@ -76,7 +76,10 @@ export class GrpcChannel implements Channel {
     return this.#client.getChannel().getConnectivityState(false) === grpc.connectivityState.READY;
   }
 
-  /** Rejects at the first failed attempt, or after `timeoutMs`. */
+  /**
+   * Waits until the channel is connected. Rejects as soon as a connection attempt fails, or after
+   * `timeoutMs`. A slow DNS lookup extends the wait up to `maxMs`.
+   */
   async ready(timeoutMs: number, signal?: AbortSignal, maxMs = timeoutMs): Promise<void> {
     let deadline = Date.now() + timeoutMs;
     const lastDeadline = Date.now() + Math.max(timeoutMs, maxMs);
@@ -110,7 +113,8 @@ export class GrpcChannel implements Channel {
         release();
         if (response !== undefined) return resolve(response);
         const { code = Status.INTERNAL, details = 'the response is missing' } = failure ?? {};
-        // etcd 3.7 cancels a call at its deadline, sometimes before the timer of the client.
+        // etcd 3.7 cancels a call at its deadline, sometimes before the client's own timer fires.
+        // Report such a cancellation as a timeout.
         const isLate = failure?.code === grpc.status.CANCELLED && !this.#isOver(call);
         reject(new ChannelError(isLate ? Status.DEADLINE_EXCEEDED : code, details));
       };
@@ -233,7 +237,10 @@ function parseEndpoint(endpoint: string) {
   };
 }
 
-/** Explanations for common system errors. Errors of failed TLS handshakes are readable already. */
+/**
+ * Explanations for common system errors. Failed TLS handshakes need no explanation, because their
+ * messages are already readable.
+ */
 const EXPLANATIONS = new Map([
   [/ECONNREFUSED/, 'connection refused'],
   [/ENOTFOUND/, 'this host name is not known'],
@@ -245,8 +252,8 @@ const EXPLANATIONS = new Map([
   ],
   [/the peer does not use TLS/, 'the peer does not use TLS; use http:// to connect without it'],
   [
-    // Node's error when the first bytes are not HTTP/2, or the error of a TLS handshake that did
-    // not negotiate HTTP/2.
+    // Matches the error that Node reports if the server's first bytes are not HTTP/2, and the error
+    // of a TLS handshake that did not negotiate HTTP/2.
     /^Protocol error|the peer answers in HTTP\/1\.1/,
     'this port does not serve gRPC; is it a replica that waits to join (see `raftkv status`), ' +
       'a proxy that supports only HTTP/1.1, ' +

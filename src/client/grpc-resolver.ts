@@ -8,7 +8,7 @@ const MIN_INTERVAL_MS = 1_000;
 
 /**
  * Returns the grpc-js target for `host:port`. Host names use a custom resolver, because the one in
- * grpc-js would use the thread pool.
+ * grpc-js would block a thread of libuv's pool during each lookup.
  */
 export function toGrpcTarget(address: string): string {
   if (isIP(experimental.splitHostPort(address)?.host ?? '') !== 0) return `dns:${address}`;
@@ -47,7 +47,10 @@ class NameResolver implements experimental.Resolver {
     });
   }
 
-  /** grpc-js also calls this for an idle channel, and later uses the resolver again. */
+  /**
+   * Cancels the current lookup. The resolver must remain usable, because grpc-js also calls this
+   * method when a channel becomes idle, and uses the same resolver again later.
+   */
   destroy(): void {
     this.#running?.abort();
     this.#running = null;

@@ -35,7 +35,10 @@ const LARGE_PAGE_BYTES = 4 * 1024 * 1024;
 export const FIRST_PAGE_KEYS = 100;
 const MAX_PAGE_KEYS = 10_000;
 
-/** The number of keys to request after a page of `keys` keys with this content. */
+/**
+ * Returns how many keys to request for the next page, given that the previous request asked for
+ * `keys` keys and returned `kvs`.
+ */
 export function nextPageKeys(keys: number, kvs: readonly KeyValue[], most = MAX_PAGE_KEYS): number {
   const bytes = kvs.reduce((sum, { key, value }) => sum + key.length + value.length, 0);
   if (bytes > LARGE_PAGE_BYTES) return Math.ceil(keys / 2);

@@ -8,7 +8,7 @@ import { TLS, type TlsOptions } from './tls-options.js';
 export interface RemoteClientOptions extends ClusterClientOptions {
   /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
   readonly endpoints: readonly string[];
-  /** For https endpoints, and for endpoints without a scheme. */
+  /** The TLS settings. They apply to https endpoints and to endpoints without a scheme. */
   readonly tls?: TlsOptions | null;
 }
 

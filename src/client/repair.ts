@@ -1,4 +1,6 @@
-/* The repair of a lost majority, for `raftkv repair` and `EmbeddedNode.repair`. */
+/*
+ * Repairs a cluster that has lost its majority. Used by `raftkv repair` and `EmbeddedNode.repair`.
+ */
 import { SystemClock } from '../lib/clock.js';
 import { type RepairResponse, RepairService } from '../rpc/generated/raftkv.status.js';
 import type { Client } from './client.js';
@@ -19,7 +21,10 @@ export interface RepairLogin {
   readonly password?: string;
 }
 
-/** Asks a member what a repair with its data would do. Changes nothing. */
+/**
+ * Asks a member what would happen if the cluster were repaired from that member's data. The request
+ * changes nothing.
+ */
 export function planRepair(client: Client, login: RepairLogin): Promise<RepairResponse> {
   return client.call(RepairService.Repair, login, {
     timeoutMs: PLAN_TIMEOUT_MS,

@@ -22,7 +22,10 @@ const FINISH_TIMEOUT_MS = 1_800_000;
 const CANCEL_TIMEOUT_MS = 5_000;
 
 export interface ClusterRestore {
-  /** Random and positive. It becomes the id of the new timeline. */
+  /**
+   * Identifies the restore. It must be random and positive, and becomes the id of the new timeline
+   * (the history of the cluster that begins with this restore).
+   */
   readonly id: bigint;
   /** The name of the backup, for the audit log. */
   readonly backup: string;
@@ -31,7 +34,10 @@ export interface ClusterRestore {
   readonly sizeBytes: number;
   /** Returns PART_BYTES of the backup from `offset`, or fewer at the end. */
   readonly read: (offset: number) => Promise<Buffer>;
-  /** Saves the current state. The cluster already refuses writes when this is called. */
+  /**
+   * Saves the cluster's current state before the backup replaces it. The cluster already refuses
+   * writes when this is called.
+   */
   readonly save: () => Promise<void>;
   /** Called before the last step. An error before this call means that nothing was restored. */
   readonly onFinishing: () => void;
@@ -54,7 +60,8 @@ export async function restoreCluster(
   let stopRenewing: (() => void) | undefined;
   try {
     await send({ step: Step.BEGIN, sizeBytes, backupTimelineId }, STEP_TIMEOUT_MS, signal);
-    // Errors are ignored, because the next step reports a lost lease.
+    // Ignore a failed renewal. If the lease is lost as a result, the next step of the restore fails
+    // and reports that.
     stopRenewing = every(
       clock,
       RENEWAL_MS,
@@ -66,8 +73,8 @@ export async function restoreCluster(
       await send({ step: Step.UPLOAD, offset, data }, STEP_TIMEOUT_MS, signal);
     }
     restore.onFinishing();
-    // USER_EMPTY means that the restore succeeded and enabled authentication, because nothing else
-    // can have enabled it since the step BEGIN.
+    // The error USER_EMPTY shows that authentication is now enabled. Since the step BEGIN, only the
+    // restored backup can have enabled it, so this error means that the restore succeeded.
     const response = await send({ step: Step.FINISH }, FINISH_TIMEOUT_MS, signal).catch(
       ignoreReason('USER_EMPTY'),
     );

@@ -9,8 +9,8 @@ import {
 import { ClientError } from './errors.js';
 
 /**
- * TLS settings of the client: as PEM, or as files. Default: trusts the certificate authorities of
- * Node.js.
+ * The TLS settings of the client. Certificates and keys are given either as PEM data or as file
+ * paths. By default, the client trusts the certificate authorities of Node.js.
  */
 export interface TlsOptions {
   /** Trusted certificate authorities, as PEM. */
@@ -45,8 +45,9 @@ export const TLS: Rules<TlsOptions> = {
 };
 
 /**
- * The certificates for these options. Files are opened at the first connection.
- * @param names the names of the options in errors
+ * Returns a source of the certificates that these options specify. Files are opened at the first
+ * connection.
+ * @param names returns the name that error messages use for an option
  * @throws ClientError CLIENT_BAD_ENDPOINT
  */
 export function createTlsSource(

@@ -20,7 +20,7 @@ export type { KeyValue, ResponseHeader };
 /** A key or a value. Strings are encoded as UTF-8. */
 export type Bytes = Uint8Array | string;
 
-/** The options of every call. An unknown option is the error `CLIENT_BAD_ARGUMENT`. */
+/** The options of every call. An unknown option causes the error `CLIENT_BAD_ARGUMENT`. */
 export interface CallOptions {
   /** Cancels the call, which then rejects with `CLIENT_ABORTED`. */
   readonly signal?: AbortSignal | undefined;
@@ -38,7 +38,7 @@ export interface CallOptions {
   readonly isIdempotent?: boolean;
   /**
    * If true, a member without a leader rejects the call. Default: true, except for methods that
-   * describe one member.
+   * only report on the member that answers, such as `status`.
    */
   readonly requireLeader?: boolean;
 }
@@ -61,7 +61,7 @@ export type MemberListResponse = Answer<WireMemberListResponse>;
 /** The response of {@link Client.status}. */
 export type StatusResponse = Answer<WireStatusResponse>;
 
-/** Turns the key of a request into a range. */
+/** The option that extends a request from one key to the range that starts at that key. */
 export interface RangeEnd {
   /** The exclusive end of the range. A single zero byte means no upper bound. */
   readonly rangeEnd?: Bytes | undefined;
@@ -111,15 +111,15 @@ export interface KeyValueEvent {
   /** For deletions, only key and modRevision are set. */
   readonly kv: KeyValue;
   /**
-   * Undefined without the option `prevKv`, for new keys, and if the previous revision was
-   * compacted.
+   * The key and its value before the change. Undefined if the watch did not set the option
+   * `prevKv`, if the key is new, or if the previous revision was compacted.
    */
   readonly prevKv: KeyValue | undefined;
 }
 
 /**
- * The events of complete revisions. A response without events means that the watch has received
- * everything up to `header.revision`.
+ * A batch of events. The events of one revision are never split across responses. A response
+ * without events means that the watch has received everything up to `header.revision`.
  */
 export interface WatchResponse {
   /** The header has the member's current revision, which can be ahead of the events. */

@@ -34,8 +34,8 @@ const PROGRESS_REQUEST = Watch.request.encode({
  */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
- * Limit of unread responses. Beyond it, the stream is closed until the application has read
- * everything.
+ * The limit on the total size of unread responses. If it is exceeded, the watcher closes the
+ * stream, and opens a new one only after the application has read all of them.
  */
 const MAX_UNREAD_BYTES = 4 * 1024 * 1024;
 /** The memory overhead of a response, in addition to its message. */
@@ -44,7 +44,10 @@ const RESPONSE_BYTES = 1_000;
 /** The stream was closed because of MAX_UNREAD_BYTES. */
 const PAUSED = new Error('the application reads too slowly');
 
-/** A watch on a stream of its own. When the stream ends, opens the next one at another member. */
+/**
+ * A watch that has its own gRPC stream. When the stream ends, the watcher opens a new one to
+ * another member.
+ */
 export class ResumingWatcher implements Watcher {
   readonly created: Promise<number>;
   readonly #request: Input<WatchCreateRequest>;
@@ -57,9 +60,12 @@ export class ResumingWatcher implements Watcher {
   #stream: ChannelStream | null = null;
   /** The number of failures since a member last created the watch. */
   #failures = 0;
-  /** The first revision that was not received. 0: the watch starts at the next revision. */
+  /**
+   * The first revision that has not been received yet. 0 means that the watch has not started, and
+   * will start after the cluster's current revision.
+   */
   #nextRevision: number;
-  /** Events of an incomplete revision. */
+  /** The events of a revision whose remaining events have not arrived yet. */
   #partial: KeyValueEvent[] = [];
   #unread: { readonly response: WatchResponse; readonly bytes: number }[] = [];
   #unreadBytes = 0;
@@ -80,8 +86,8 @@ export class ResumingWatcher implements Watcher {
       rangeEnd: keyOf(rangeEnd),
       prevKv,
       filters: [...(noPut ? [NOPUT] : []), ...(noDelete ? [NODELETE] : [])],
-      // Without progress notifications, a watch without events would resume at an old revision,
-      // which may be compacted.
+      // Always ask for progress notifications. Without them, a watch that receives no events would
+      // resume at an old revision, which may have been compacted.
       progressNotify: true,
       fragment: true,
     };
@@ -92,7 +98,8 @@ export class ResumingWatcher implements Watcher {
         this.#changed.notifyAll();
       });
     });
-    // Callers that do not await `created` get the error from the iteration.
+    // Prevent an unhandled rejection. A caller that does not await `created` gets the same error
+    // from the iteration.
     this.created.catch(() => undefined);
     const removeListeners = onAnyAbort([closed, options.signal], () => this.close());
     void this.#run().finally(removeListeners);
@@ -204,7 +211,8 @@ export class ResumingWatcher implements Watcher {
    *   resumes
    */
   #onProgress(header: ResponseHeader, isRequested: boolean): void {
-    // Ignore a member that lags behind.
+    // Ignore the notification if a revision has arrived only in part, or if the member is behind
+    // the revision that this watch has already reached.
     if (this.#partial.length > 0 || header.revision < this.#nextRevision - 1) return;
     if (!isRequested) this.#nextRevision = header.revision + 1;
     if (isRequested || this.options.progressNotify) this.#deliver({ header, events: [] }, 0);

@@ -31,7 +31,7 @@ export interface JwtPlan {
   /** Path of a PEM file. For HS256, HS384 and HS512, the file contains the secret itself. */
   readonly privateKey: string | null;
   readonly ttlMs: number;
-  /** Unknown options, for a warning. */
+  /** The names of unknown options. They are reported in a warning. */
   readonly unknown: readonly string[];
 }
 
@@ -39,7 +39,7 @@ export interface JwtPlan {
 export type AuthTokenPlan = { readonly kind: 'simple' } | JwtPlan;
 
 const KNOWN = ['sign-method', 'pub-key', 'priv-key', 'ttl'];
-/** The TTL is at least one second, because a token's expiry time has only that resolution. */
+/** The TTL is at least one second, because a token's expiry time is stored in whole seconds. */
 const TTL = duration(1_000, 10 * 366 * DAY);
 
 /** `simple`, or etcd's `jwt,pub-key=PATH,priv-key=PATH,sign-method=RS256,ttl=5m`. */
@@ -81,7 +81,7 @@ export const authToken: Kind<AuthTokenPlan> = {
 /** The keys for JSON Web Tokens. */
 export interface JwtKeys {
   readonly signMethod: SignMethod;
-  /** Null: this member only verifies tokens. */
+  /** The key that signs tokens, or null if this member only verifies tokens. */
   readonly signing: KeyObject | null;
   readonly verifying: KeyObject;
   readonly ttlMs: number;

@@ -8,14 +8,17 @@ export interface BackupPlan {
   /** A path, or an `s3://` URL that ends with a slash. */
   readonly directory: string;
   readonly intervalMs: number;
-  /** The number of backups to keep. 0: all. */
+  /** The number of backups to keep. 0 means that all backups are kept. */
   readonly retention: number;
 }
 
 /** The value of `--restore-from` that starts an empty cluster even though backups exist. */
 export const NO_RESTORE = 'none';
 
-/** The options that need `--backup-dir`. ServerConfig has them only in its BackupPlan. */
+/**
+ * The options that can be set only together with `--backup-dir`. In ServerConfig they are not
+ * top-level fields, but part of the BackupPlan.
+ */
 export const SCHEDULE_KEYS = ['backupIntervalMs', 'backupRetention'] as const;
 export type ScheduleKey = (typeof SCHEDULE_KEYS)[number];
 

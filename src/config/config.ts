@@ -89,7 +89,7 @@ export function reloadingReplicaOptions(
   return reloading({ ...messages, files: [configFile], read, create: (same) => same }, logger);
 }
 
-/** @param direct values that replace the options, and are not parsed */
+/** @param direct values that are used without parsing, and override the parsed options */
 function resolve(
   find: (key: OptionKey) => Given | undefined,
   direct: Partial<OptionValues> & ProgramValues,

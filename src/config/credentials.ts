@@ -6,9 +6,9 @@ import { MAX_PASSWORD_BYTES } from '../lib/limits.js';
 import { ConfigError } from './errors.js';
 
 /**
- * Returns `path` or, if the member may not read that file, the copy that systemd has made of it.
- * This lets a key belong to root while the configuration names the same path inside and outside the
- * unit.
+ * Returns `path` or, if the member may not read that file, the copy that systemd has made of it. A
+ * private key can thus be readable only by root, and the same configuration still works both inside
+ * and outside the systemd unit.
  *
  * The copy is a systemd credential whose name is the path with each `/` replaced by `_`.
  * `LoadCredential=etc_raftkv:/etc/raftkv` gives such names to all files below that directory. A

@@ -43,8 +43,9 @@ export function isExposed(path: string): boolean {
 }
 
 /**
- * Sets the mode to 0700, unless the directory is another user's mount point. The member warns about
- * that case when it starts.
+ * Sets the directory's mode to 0700. Leaves the mode unchanged if that is not permitted, as with a
+ * mount point that belongs to another user. The member then warns at startup if other users can
+ * access the directory.
  */
 export function restrictToOwner(path: string): void {
   try {

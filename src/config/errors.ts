@@ -6,7 +6,10 @@ export class ConfigError extends RaftkvError {
   readonly code = 'CONFIG_INVALID';
 }
 
-/** Returns a ConfigError instead of throwing it, for options that the member may not need. */
+/**
+ * Calls `make` and returns its result, or the ConfigError that it throws. This defers the error for
+ * an option that the member may turn out not to need.
+ */
 export function valueOrConfigError<T>(make: () => T): T | ConfigError {
   try {
     return make();

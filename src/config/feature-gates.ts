@@ -23,8 +23,8 @@ const GATES = {
 const KNOWN = [...Object.keys(GATES), 'AllAlpha', 'AllBeta'];
 
 /**
- * Replaces `--feature-gates` in `given` by options, such as `InitialCorruptCheck=true` by
- * `--initial-corrupt-check=true`. Yields warnings.
+ * Replaces `--feature-gates` in `given` with the equivalent options. For example,
+ * `InitialCorruptCheck=true` becomes `--initial-corrupt-check=true`. Yields warnings.
  *
  * @throws ConfigError for an unknown gate or value
  */

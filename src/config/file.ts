@@ -6,7 +6,10 @@ import { didYouMean } from './names.js';
 import type { Given } from './option.js';
 import { currentName, findOption, optionFlags } from './options.js';
 
-/** The sections of etcd's configuration file. They turn a key into the name of a flag. */
+/**
+ * The sections of etcd's configuration file. Each has a function that converts a key in that
+ * section to the name of a flag.
+ */
 const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
   'client-transport-security': (key) => key.replace(/^allowed-/, 'client-cert-allowed-'),
   'peer-transport-security': (key) =>
@@ -14,9 +17,10 @@ const SECTIONS: Readonly<Record<string, (key: string) => string>> = {
 };
 
 /**
- * etcd ignores unknown keys, and uses the last value of a repeated key. raftkv does the same with a
- * warning, but fails on misspelled options and on keys that contain these words, where a mistake
- * could expose or lose data.
+ * etcd ignores unknown keys, and uses the last value of a repeated key. raftkv does the same and
+ * logs a warning. However, it fails if an unknown key looks like a misspelled option, or if an
+ * unknown or repeated key contains one of these words, because such a mistake could expose or lose
+ * data.
  */
 const SAFETY_WORDS = new RegExp(
   [
@@ -38,8 +42,8 @@ interface Entry {
 }
 
 /**
- * Reads options from a YAML or JSON file, by flag name. Keys without a value are ignored.
- * This module and its parser are loaded only when there is a file.
+ * Reads a YAML or JSON file, and returns its options keyed by flag name. Keys without a value are
+ * ignored. This module and its parser are loaded only when there is a file.
  * @throws ConfigError with the file and line
  */
 export function readConfigFile(path: string): GatheredOptions {
@@ -59,7 +63,7 @@ export function readConfigFile(path: string): GatheredOptions {
     }
     const text = asText(flag, value, place);
     if (text === '') continue;
-    // etcd reads a number as nanoseconds.
+    // etcd interprets a duration without a unit as nanoseconds.
     const isNanoseconds = findOption(flag)?.kind.label === 'duration' && /^[1-9]\d*$/.test(text);
     if (isNanoseconds) {
       warnings.push(
@@ -76,10 +80,10 @@ export function readConfigFile(path: string): GatheredOptions {
   return { given, warnings };
 }
 
-/** As in etcd, the case of a key does not matter. @throws ConfigError */
+/** Reads all keys of the file. As in etcd, keys are case-insensitive. @throws ConfigError */
 function readEntries(path: string): Entry[] {
   const lines = new LineCounter();
-  // With this schema, all values are text: 0123 keeps its digits.
+  // The failsafe schema parses all values as strings, so a value such as 0123 stays as written.
   const document = parseDocument(readCredential(path, `config file ${path}`).toString(), {
     lineCounter: lines,
     prettyErrors: false,

@@ -3,7 +3,9 @@ import { boolean, type Given } from './option.js';
 import { currentName, environmentName, findOption, optionFlags } from './options.js';
 import { isUnsupportedBoolean } from './unsupported.js';
 
-/** All options that were given, by the current name of each flag. */
+/**
+ * All options that were given, keyed by flag name. Former flag names are replaced by current ones.
+ */
 export interface GatheredOptions {
   readonly configFile?: string | undefined;
   readonly given: ReadonlyMap<string, Given>;
@@ -18,7 +20,7 @@ export const FLAGS = [...FLAGS_WITHOUT_OPTION, ...optionFlags];
 /** The flags of a command line, with the names that the user has typed. */
 export type FlagTexts = readonly (readonly [name: string, text: string])[];
 
-/** Undefined when `raftkv server` has no such flag. */
+/** Returns whether the flag is a boolean, or undefined if `raftkv server` has no such flag. */
 export function isBooleanFlag(name: string): boolean | undefined {
   if (FLAGS_WITHOUT_OPTION.includes(name)) return false;
   const option = findOption(name);
@@ -44,8 +46,9 @@ const OTHER_VARIABLES = [
 ];
 
 /**
- * Reads the variables RAFTKV_* and, for users migrating from etcd, ETCD_*, by flag name. RAFTKV_*
- * takes precedence. Ignores empty values, as etcd does. Unknown names only cause a warning.
+ * Reads the environment variables RAFTKV_* and, for users migrating from etcd, ETCD_*. Returns
+ * their values keyed by flag name. RAFTKV_* takes precedence. Empty values are ignored, as in etcd,
+ * and unknown names only cause a warning.
  */
 export function readEnvironment(environment: NodeJS.ProcessEnv): GatheredOptions {
   const etcd = new Map<string, Given>();

@@ -7,18 +7,18 @@ const MIB = 2 ** 20;
 
 /**
  * The fraction of V8's old generation, after subtracting PROGRAM_MIB, that keys and leases may use.
- * The rest is needed as headroom: deleting all of them in one request needs the same amount again,
- * and a snapshot is loaded while the old keys are still in memory.
+ * The rest is needed as headroom: deleting all keys in one request takes as much memory again as
+ * the keys themselves, and a snapshot is loaded while the old keys are still in memory.
  */
 const KEY_MEMORY_PART = 0.4;
-/** The fraction of the old generation that the client memory budget may use. */
+/** The fraction of the old generation that the member may use on behalf of its clients. */
 const CLIENT_MEMORY_PART = 0.25;
 /**
  * The number of connections allowed per MiB of heap. An idle connection needs 5 to 25 KiB,
  * depending on the headers that it has sent.
  */
 const CONNECTIONS_PER_MIB = 16;
-/** The part of the old generation that the program needs. */
+/** The part of the old generation that raftkv itself needs, before it holds any data. */
 const PROGRAM_MIB = 16;
 /**
  * The default of `--max-semi-space-size` in Node.js 20 and 22. The default in Node.js 24 is larger,
@@ -31,18 +31,20 @@ export const MIN_CONTAINER_BYTES = 256 * MIB;
 /** What a member needs besides its old generation while clients write large values. */
 const OUTSIDE_HEAP_MIB = 300;
 /**
- * The fraction of the remaining container memory that the old generation may use. Buffers, caches
- * and garbage grow along with it.
+ * The fraction of the container's memory, after subtracting OUTSIDE_HEAP_MIB, that the old
+ * generation may use. The rest is left for buffers, caches and garbage, which grow with the old
+ * generation.
  */
 const HEAP_PART = 0.6;
 /** The old generation may always use at least this fraction of the container's memory. */
 const LEAST_HEAP_PART = 0.25;
-/** In a smaller container, caches and queues shrink in proportion. */
+/** In a container with less memory than this, caches and queues shrink in proportion. */
 const FULL_BUFFERS_MIB = 1024;
 
 /**
- * How the member divides the heap of its thread, and the memory of its container. By default,
- * Node.js would permit a heap that is larger than a small container.
+ * Computes the member's memory limits from the heap size of its thread and the memory of its
+ * container. Both matter, because Node.js by default permits a heap that is larger than a small
+ * container.
  */
 export function heapLimits(containerBytes = containerLimit(), heapMib = oldGenerationMib()) {
   const containerMib = Math.max(containerBytes, MIN_CONTAINER_BYTES) / MIB;
@@ -67,9 +69,9 @@ export function heapLimits(containerBytes = containerLimit(), heapMib = oldGener
 export const MEMORY_TOLERANCE = 1.5;
 
 /**
- * Throws before the keys that a member loads exhaust its heap. The check ignores the container's
- * memory limit, so that a member with too many keys for its container still starts, and clients can
- * delete keys.
+ * Throws if the keys that a member is loading need too much memory, so that the member fails with a
+ * clear error instead of exhausting its heap. The check ignores the container's memory limit, so
+ * that a member with too many keys for its container still starts, and clients can delete keys.
  * @throws ConfigError
  */
 export function requireHeapFor(memoryBytes: number): void {

@@ -1,4 +1,7 @@
-/** Suggests the known name most similar to `given`: `; did you mean --name?`. Empty if none is. */
+/**
+ * Returns a suggestion such as `; did you mean --name?` for the known name that is most similar to
+ * `given`, or the empty string if no name is similar enough.
+ */
 export function didYouMean(given: string, known: Iterable<string>, prefix = ''): string {
   // Up to a third of the letters may differ. A lower limit misses typos, a higher one gives wrong
   // suggestions.

@@ -16,15 +16,15 @@ export const DAY = 86_400_000;
  */
 export interface Definition {
   /**
-   * The name in etcd, if etcd has the option. By default it is the key without its unit, such as
-   * `shutdown-grace` for `shutdownGraceMs`.
+   * The name of the flag, which is the same as in etcd if etcd has the option. The default is
+   * derived from the option's key by dropping the unit: `shutdownGraceMs` becomes `shutdown-grace`.
    */
   readonly flag?: string;
   readonly kind: Kind<unknown>;
   /**
-   * The default, as a user would write it. If this is null, the value is null unless it is given,
-   * and `resolveConfig` may derive it from other options. If it is omitted, the default is false
-   * for a boolean and the empty string otherwise.
+   * The default value, as a user would write it. If `defaultText` is null, the option has no fixed
+   * default: its value is null, and `resolveConfig` may derive one from other options. If
+   * `defaultText` is omitted, the default is false for a boolean and the empty string otherwise.
    */
   readonly defaultText?: string | null;
   readonly help: string;
@@ -35,21 +35,24 @@ export type Definitions = Readonly<Record<string, Definition>>;
 
 /** A value as it was given, and where. */
 export interface Given {
-  /** For messages: `--data-dir`, `RAFTKV_DATA_DIR`, `n1.yaml:4: data-dir`. */
+  /**
+   * Where the value was given, as shown in messages. Examples: `--data-dir`, `RAFTKV_DATA_DIR`,
+   * `n1.yaml:4: data-dir`.
+   */
   readonly place: string;
   readonly text: string;
 }
 
 /** Converts the text of an option to its value. */
 export interface Kind<T> {
-  /** For the help. Choices are separated by `|`. */
+  /** Describes the expected value in the help, such as `path`. Choices are separated by `|`. */
   readonly label: string;
   /** @param option the name of the option, for error messages. @throws ConfigError */
   readonly parse: (text: string, option: string) => T;
 }
 
 /**
- * A kind that reports all invalid texts with the same error.
+ * Creates a `Kind` that reports every invalid text with the same error message.
  *
  * @param expected describes the valid texts
  * @param read returns undefined for an invalid text
@@ -138,7 +141,7 @@ export const zoneName = checked(
   (given) => /^[\w.:/-]{0,253}$/.exec(given)?.[0],
 );
 
-/** A duration such as 10s. In milliseconds. */
+/** Parses a duration such as `10s`, and returns it in milliseconds. */
 export function duration(leastMs: number, mostMs: number, read = parseGoDuration): Kind<number> {
   const bounds = `from ${formatGoDuration(leastMs)} to ${formatGoDuration(mostMs)}`;
   return checked('duration', `a duration such as 500ms, 10s or 2h, ${bounds}`, (given) =>
@@ -146,7 +149,10 @@ export function duration(leastMs: number, mostMs: number, read = parseGoDuration
   );
 }
 
-/** A number of milliseconds or a duration. It is used for etcd's two Raft intervals. */
+/**
+ * Parses a number of milliseconds or a duration. It is used for `--heartbeat-interval` and
+ * `--election-timeout`, which etcd takes in milliseconds.
+ */
 export function milliseconds(leastMs: number, mostMs: number): Kind<number> {
   const read = (given: string) => parseGoInteger(given) ?? parseGoDuration(given);
   return { ...duration(leastMs, mostMs, read), label: 'milliseconds' };
@@ -209,8 +215,8 @@ export const cipherSuites: Kind<readonly string[]> = {
 };
 
 /**
- * The options of lumberjack, the library that etcd uses. `maxsize` is in MiB, `maxage` in days, and
- * `maxbackups` is the number of old files to keep (0 keeps all).
+ * The options of lumberjack, the library that etcd uses to rotate logs. `maxsize` is in MiB,
+ * `maxage` in days, and `maxbackups` is the number of old files to keep (0 keeps all).
  */
 const DEFAULT_ROTATION = {
   maxsize: 100,
@@ -226,7 +232,8 @@ export const logRotation = checked(
   `JSON such as ${JSON.stringify(DEFAULT_ROTATION)}`,
   (given): LogRotation | undefined => {
     try {
-      // Go's JSON decoder ignores case.
+      // Convert to lower case, because etcd reads this option with Go's JSON decoder, which ignores
+      // the case of keys.
       const found = JSON.parse(given.toLowerCase() || '{}') as object;
       const isValid = Object.entries(found).every(
         ([key, value]) => typeof value === typeof DEFAULT_ROTATION[key as keyof LogRotation],

@@ -49,7 +49,7 @@ export type OptionValues = {
 /** A definition with its defaults filled in. */
 interface Option<Value = unknown> extends Required<Definition> {
   readonly key: OptionKey;
-  /** Its heading in the help. */
+  /** The heading under which the help lists this option. */
   readonly group: string;
   /** @param place where the text comes from, for error messages. @throws ConfigError */
   readonly read: (text: string | undefined, place: string) => Value;
@@ -88,7 +88,10 @@ export const options = mapOptions((option) => option) as {
   readonly [Key in OptionKey]: Option<OptionValues[Key]>;
 };
 
-/** The names of the options in messages, which are flags or the properties of `startNode`. */
+/**
+ * The name that messages use for each option: either its flag, or its property in the options of
+ * `startNode`.
+ */
 export type OptionNames = Readonly<Record<OptionKey, string>>;
 
 export const FLAG_NAMES: OptionNames = mapOptions(({ flag }) => `--${flag}`);
@@ -105,13 +108,13 @@ export function currentName(flag: string): string {
   return FORMER_NAMES.get(name) ?? name;
 }
 
-/** @param flag its current or a former name */
+/** @param flag the flag's current name, or one of its former names */
 export function findOption(flag: string): Option | undefined {
   const name = currentName(flag);
   return optionList.find((option) => option.flag === name);
 }
 
-/** `--data-dir` is RAFTKV_DATA_DIR in the environment. */
+/** Returns the environment variable for a flag, such as RAFTKV_DATA_DIR for `--data-dir`. */
 export function environmentName(flag: string, prefix = 'RAFTKV'): string {
   return `${prefix}_${flag.toUpperCase().replaceAll('-', '_')}`;
 }

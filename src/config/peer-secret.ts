@@ -112,7 +112,10 @@ export function* peerSecretWarnings(port: PeerPort, names: OptionNames): Iterabl
   }
 }
 
-/** Ignores the group's permissions, because containers often read secrets through a group. */
+/**
+ * Whether all users can read the file. Access for the file's group does not count, because
+ * containers often read secrets through a group.
+ */
 function isReadableByOthers(path: string): boolean {
   try {
     return (modeOfOthers(statSync(path)) & 0o007) !== 0;

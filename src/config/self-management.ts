@@ -21,8 +21,8 @@ export interface ReplicaOptions {
 }
 
 /**
- * Parses an address to discover: `host:port`, or a URL. An address without a scheme uses the scheme
- * of this replica's peer URLs.
+ * Parses an address at which this replica looks for other replicas: `host:port`, or a URL. An
+ * address without a scheme uses the scheme of this replica's peer URLs.
  *
  * @throws ConfigError
  */
@@ -38,7 +38,7 @@ export function parseAddress(option: string, text: string, isSecure = false): Ho
  * Applies the defaults of a self-managed cluster. They differ from the usual ones so that all
  * replicas can be started with the same options.
  *
- * @param values with the usual defaults
+ * @param values the option values, with the usual defaults already filled in
  * @throws ConfigError
  */
 export function withReplicaDefaults(

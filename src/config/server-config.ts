@@ -30,13 +30,13 @@ export interface ServerConfig extends Omit<OptionValues, ResolvedKey>, ProgramVa
   readonly initialAdvertisePeerUrls: readonly HostPort[];
   readonly advertiseClientUrls: readonly HostPort[];
   /**
-   * Used only by a member without data. If the options are invalid, this holds the error, which a
-   * member with data ignores.
+   * The settings for the first start of a member, which has no data yet. If the options are
+   * invalid, this field holds the error instead, so that a member with data can ignore it.
    */
   readonly bootstrap: Bootstrap | ConfigError;
   /**
-   * Null unless the cluster is self-managed. An advertised URL may then have a wildcard host, which
-   * the server replaces with the address of this machine.
+   * Null unless the cluster is self-managed. In a self-managed cluster, an advertised URL may have
+   * a wildcard host, which the server replaces with the address of this machine.
    */
   readonly selfManagement: SelfManagementConfig | null;
   /** Null if `--host-whitelist` is not set. */

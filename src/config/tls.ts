@@ -40,9 +40,9 @@ type Port = typeof CLIENT | typeof PEER;
 type FileKey = Port['cert' | 'key' | 'clientCert' | 'clientKey' | 'ca' | 'crl'];
 
 /**
- * The defaults that follow from `--tls-dir`.
+ * Applies the defaults that follow from `--tls-dir`.
  *
- * @param values with the usual defaults
+ * @param values the option values, with the usual defaults already filled in
  */
 export function withTlsDefaults<Values extends OptionValues>(
   values: Values,
@@ -178,8 +178,8 @@ export function* tlsWarnings(config: TlsOptions, names: OptionNames): Iterable<s
       const problem = hasSecret ? 'uses only the secret' : 'is not encrypted';
       yield `${names[listen]} ${plain.url} ${problem}: TLS options have no effect on it`;
     }
-    // As in etcd, a missing CA file is only a warning: the member then uses the system's trust
-    // store, which might contain only private authorities.
+    // As in etcd, it is only a warning if no CA file is configured. The member then uses the
+    // system's trust store, which is safe if that store contains only private authorities.
     if (cert && requiresClientCertificate && !ca) {
       yield (
         `${names[port.auth]} without ${names[port.ca]} accepts the certificates of all public ` +
@@ -207,7 +207,10 @@ function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
   }
 }
 
-/** Without an allow list, members accept a peer certificate only if it names that peer's host. */
+/**
+ * Warns if the other members would reject this member's peer certificate. Without an allow list,
+ * they accept a certificate only if it names the host of the peer that presents it.
+ */
 function* peerCertificateWarnings(
   { peerTls, initialAdvertisePeerUrls }: TlsOptions,
   names: OptionNames,

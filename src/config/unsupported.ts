@@ -54,8 +54,8 @@ export const IGNORED: readonly (readonly [flags: string, reason: string])[] = [
 ];
 
 /**
- * Flags that are rejected, unless their value turns the feature off. If they were ignored, a member
- * would accept any client, or bootstrap a cluster of its own.
+ * Flags of etcd that raftkv rejects, unless their value turns the feature off. Ignoring them would
+ * be unsafe: a member could then accept any client, or bootstrap a cluster of its own.
  */
 export const REJECTED: typeof IGNORED = [
   [
@@ -67,7 +67,7 @@ export const REJECTED: typeof IGNORED = [
 ];
 const OFF = /^(false|off|)$/i;
 
-/** Options that etcd accepts with the value 0, which raftkv replaces with the default. */
+/** Options for which etcd accepts the value 0. raftkv uses the option's default instead of 0. */
 const DEFAULT_FOR_ZERO = [
   'auth-token-ttl',
   'bcrypt-cost',

@@ -1,9 +1,7 @@
 import { computed, signal } from '@preact/signals';
 import type { ComponentChildren } from 'preact';
 
-/**
- * The address of the page. Each state that a user may want to share or to return to is part of it.
- */
+/** The URL of the page. It contains all state that a user may want to share or to return to. */
 const address = signal(new URL(location.href));
 
 window.addEventListener('popstate', () => (address.value = new URL(location.href)));

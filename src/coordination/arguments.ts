@@ -20,7 +20,7 @@ import type { Call } from './types.js';
 export const checkOptions = optionsCheck(badArgument);
 
 /**
- * @param what for example `the key of put`
+ * @param what names the argument in the error message, for example `the key of put`
  * @throws CoordinationError COORDINATION_BAD_ARGUMENT
  */
 export function checkArgument(what: string, value: unknown, expected: Rule): void {

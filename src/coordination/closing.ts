@@ -15,7 +15,10 @@ import { closed } from './errors.js';
  * has ended.
  */
 export class Closing {
-  /** What step 3 waits for: open leases and revocations in flight. `close` must not reject. */
+  /**
+   * The open leases and the revocations in flight, which step 3 closes and waits for. Their `close`
+   * methods must not reject.
+   */
   readonly open = new Set<{ close(): Promise<void> }>();
   readonly #begun = new AbortController();
   readonly #ended = new AbortController();
@@ -35,8 +38,8 @@ export class Closing {
   ) {}
 
   /**
-   * Makes step 2 wait for `name` until its lease is closed or lost, or the returned function is
-   * called.
+   * Makes step 2 wait for the lock or the work called `name`. The wait ends when `leaseEnded`
+   * fires, because the lease was closed or lost, or when the returned function is called.
    */
   waitFor(name: string, leaseEnded: AbortSignal): () => void {
     const held = { name };
@@ -52,7 +55,7 @@ export class Closing {
     };
   }
 
-  /** Call it once. Never rejects. */
+  /** Performs the three steps. It must be called only once, and never rejects. */
   async run(): Promise<void> {
     const reason = closed();
     this.#begun.abort(reason);

@@ -125,7 +125,8 @@ export function json(...schemas: readonly StandardSchema<unknown, unknown>[]): C
       // Store the schema's output, with the defaults filled in. A default such as the current time
       // or a random ID would otherwise change with each read.
       const stored = stringify(validate(schema, JSON.parse(stringify(value))));
-      // Checks what readers will get: JSON turns a Date into a string, and NaN into null.
+      // Validate the stored text too, because readers may get a different value than was written:
+      // JSON turns a Date into a string, and NaN into null.
       validate(schema, JSON.parse(stored));
       return stored;
     },
@@ -138,7 +139,10 @@ export const CODEC = rule('a codec, such as json(), or a Standard Schema', (valu
   return isSchema(value) || (typeof encode === 'function' && typeof decode === 'function');
 });
 
-/** Treats a schema as `json(schema)`, even if it has `encode` and `decode` as zod schemas do. */
+/**
+ * Returns a codec unchanged, and converts a schema to `json(schema)`. A schema is converted even if
+ * it has methods named `encode` and `decode`, as zod schemas do.
+ */
 export function toCodec<T, Input>(
   codec: Codec<T, Input> | StandardSchema<unknown, T>,
 ): Codec<T, Input> {

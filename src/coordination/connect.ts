@@ -10,7 +10,7 @@ import { type Coordinator, createCoordinator } from './coordinator.js';
 export interface ConnectOptions extends CoordinatorOptions {
   /** `host:port`, `http://host:port` or `https://host:port`, at least one. */
   readonly endpoints: readonly string[];
-  /** For https endpoints, and for endpoints without a scheme. */
+  /** The TLS settings. They apply to https endpoints and to endpoints without a scheme. */
   readonly tls?: TlsOptions;
   /** The user, if authentication is enabled. */
   readonly auth?: Login;

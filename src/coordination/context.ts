@@ -79,7 +79,10 @@ export interface Context {
    * ends. Keyed by the counter's full key.
    */
   readonly additions: Map<string, Promise<void>>;
-  /** The leases that `once` can still share among its records, the keys that mark work as done. */
+  /**
+   * The leases to which `once` can still attach new records. A record is a key that marks work as
+   * done.
+   */
   readonly recordLeases: Set<RecordLease>;
   /** Closes the coordinator. Can be called twice. */
   readonly close: () => Promise<void>;
@@ -97,8 +100,9 @@ export interface RecordLease {
   /** The number of times that the lease was chosen for a record. */
   uses: number;
   /**
-   * Revokes the lease. To clean up unused leases, the coordinator calls this when it closes, unless
-   * a record has been sent or the sharing period has ended.
+   * Revokes the lease. The coordinator calls this when it closes, to clean up a lease that was
+   * never used. It does not call this if a write that attaches a record to the lease has been sent,
+   * or if the lease is no longer shared.
    */
   close(): Promise<void>;
 }
@@ -155,7 +159,10 @@ export function withPrefix(context: Context, prefix: string): Context {
   return { ...context, client, prefix: context.prefix + prefix };
 }
 
-/** One call of the application. Its requests share a timeout, and end when a signal fires. */
+/**
+ * Represents one call that the application makes to the coordinator. All requests of the call share
+ * one timeout, and are aborted when one of the operation's signals fires.
+ */
 export class Operation {
   /** Fires when the first of the operation's signals fires, with the same reason. */
   readonly signal: AbortSignal;
@@ -249,7 +256,8 @@ export class Operation {
 export type Task<T> = (operation: Operation) => Promise<T>;
 
 /**
- * Runs `work` with the timeout and the signal of the caller. Closing the coordinator ends it too.
+ * Runs `work` with the timeout and the signal of the caller. Closing the coordinator also aborts
+ * the work.
  */
 export async function run<T>(
   context: Context,

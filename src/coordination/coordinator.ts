@@ -78,8 +78,9 @@ export function createCoordinator(options: CreateCoordinatorOptions): Coordinato
  * `COORDINATION_BAD_VALUE` for a value that the codec rejects, and `COORDINATION_CLOSED`. Both
  * classes have `retryable` and `maybeApplied`. All times are in milliseconds.
  *
- * @typeParam T the type of the values. {@link Coordinator.namespace} selects another one
- * @typeParam Input what can be written: with a schema, the fields that have defaults are optional
+ * @typeParam T the type of the values. {@link Coordinator.namespace} can select another type
+ * @typeParam Input the type of the values that can be written. With a schema, the fields that have
+ *   defaults are optional
  */
 export class Coordinator<in out T = string, in Input = T> implements AsyncDisposable {
   /** The context for calls that wait or start background work. They end when closing begins. */
@@ -195,8 +196,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   /**
    * Watches all keys with a prefix, or a single key if you pass `{ key }`. Each change arrives once
    * and in order, even when members fail. The watch starts with the iteration, and ends when the
-   * loop is left or the coordinator is closed. If `options.signal` fires, the loop throws its
-   * reason.
+   * loop is left or the coordinator is closed. If `options.signal` fires, the loop throws the
+   * signal's reason.
    *
    * @example
    * ```ts
@@ -291,10 +292,10 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
    * Runs `work` on one of the clients that call this with the same key. The others wait until it is
    * done, and get `{ ran: false }`, as do all calls within `keepMs` afterwards.
    *
-   * Only work that has returned counts as done. If it throws, this call rejects with its error. If
-   * it throws or its process dies, a waiting or later call runs it again, so `work` must tolerate
-   * the partial results of an earlier attempt. Work that stops early must throw. For work that must
-   * be completed even if no call is waiting, use {@link Coordinator.job}.
+   * Only work that has returned counts as done. If `work` throws, this call rejects with that
+   * error. If `work` throws or its process dies, a waiting or later call runs the work again, so
+   * `work` must tolerate the partial results of an earlier attempt. Work that stops early must
+   * throw. For work that must be completed even if no call is waiting, use {@link Coordinator.job}.
    *
    * @throws {@link CoordinationError} `COORDINATION_TIMEOUT` after `waitMs`;
    *   `COORDINATION_LEASE_LOST` with `maybeApplied` if `work` has returned, but another client may
@@ -315,8 +316,8 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
   /**
    * Runs `work` for each tick (scheduled time) of a schedule, on one of the replicas that call this
    * with the same name. Ticks run one at a time, oldest first, including ticks that were missed
-   * during an outage. If `work` throws, times out or its process dies, it runs again, up to
-   * `maxAttempts` times.
+   * during an outage. If `work` throws, times out or its process dies, the tick is retried, up to
+   * `maxAttempts` attempts in total.
    *
    * @param schedule returns the first tick after a time
    * @example
@@ -397,7 +398,7 @@ export class Coordinator<in out T = string, in Input = T> implements AsyncDispos
     return leader(this.#context, name, options);
   }
 
-  /** A lock with up to `permits` owners. All clients must use the same number. */
+  /** A lock with up to `permits` owners. All clients must pass the same value for `permits`. */
   semaphore(name: string, permits: number): Semaphore {
     return new Semaphore(this.#context, name, permits);
   }

@@ -8,11 +8,11 @@ import type { Holder } from './types.js';
  * |---------------------------|----------------------------------------------------------------|
  * | COORDINATION_CLOSED       | the coordinator is closed, or was closed meanwhile             |
  * | COORDINATION_TIMEOUT      | what the call waits for did not happen within `waitMs`         |
- * | COORDINATION_CONFLICT     | `ifRevision`, `ifAbsent` or a registration failed: not applied |
+ * | COORDINATION_CONFLICT     | a `put` condition failed, or a registered key was overwritten  |
  * | COORDINATION_LOCK_TIMEOUT | another client owned the lock for all of `waitMs`              |
  * | COORDINATION_LEASE_LOST   | a lease and its keys have expired, or may have expired         |
  * | COORDINATION_REASSIGNED   | an item of `assign` must go to another replica, or was removed |
- * | COORDINATION_GAVE_UP      | a job has given up a tick                                      |
+ * | COORDINATION_GAVE_UP      | a job has given up on a tick (a scheduled run)                 |
  * | COORDINATION_BAD_VALUE    | the codec rejects a value                                      |
  * | COORDINATION_BAD_ARGUMENT | an unknown option, or an invalid argument                      |
  */
@@ -35,7 +35,10 @@ export class CoordinationError extends RaftkvError {
   readonly retryable: boolean;
   /** The write may have been applied despite the error: read before you write again. */
   readonly maybeApplied: boolean;
-  /** After a lock or `once` timed out: the current holder, if it could be determined. */
+  /**
+   * The current holder, if waiting for a lock or for `once` timed out and the holder could be
+   * determined.
+   */
   declare readonly holder?: Holder;
 
   /** @internal */

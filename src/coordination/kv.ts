@@ -191,7 +191,10 @@ export class KeyStore<T, Input> {
     });
   }
 
-  /** Reads all pages at one revision: the requested revision, or else the first page's. */
+  /**
+   * Reads all pages at one revision: the requested revision, or else the revision at which the
+   * first page was read.
+   */
   #readAll<Item>(
     prefix: Key,
     toItem: (kv: KeyValue) => Item,

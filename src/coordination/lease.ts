@@ -14,7 +14,10 @@ import { type CoordinationError, leaseLost } from './errors.js';
 const VALID_FRACTION = 0.9;
 /** A lease is renewed after this fraction of its TTL, as in clientv3. */
 const RENEWAL_FRACTION = 1 / 3;
-/** The delay before the next attempt after a renewal failed and the client did not retry it. */
+/**
+ * The delay before another attempt to renew the lease. It applies to the failures that the
+ * underlying client does not retry by itself.
+ */
 const RETRY_DELAY_MS = 100;
 /** The timeout for revoking a lease. */
 const REVOKE_TIMEOUT_MS = 2_000;
@@ -169,8 +172,8 @@ export class Lease implements AsyncDisposable {
       );
       const sentAt = clock.now();
       const call = { signal, timeoutMs: this.deadline - sentAt, waitForReady: true };
-      // Stop once the deadline has passed, even if a renewal succeeds later, because `signal` may
-      // already have reported the loss.
+      // Do not renew once the deadline has passed. The renewal might still succeed, but `signal`
+      // may already have told the application that the lease is lost.
       if (this.signal.aborted) return;
       try {
         const { TTL } = await client.leaseKeepAlive(this.leaseId, call);
@@ -214,8 +217,8 @@ export function toTtlSeconds(ttlMs: number): number {
 }
 
 /**
- * Grants a lease that is not renewed. If the client repeats the request, unused leases can remain
- * until they expire.
+ * Grants a lease that is not renewed. If the client repeats the request after a lost response, the
+ * server may grant several leases. The unused ones remain until they expire.
  */
 export function grantUnrenewed({ context, repeatable }: Operation, ttlMs: number) {
   return context.client.leaseGrant(toTtlSeconds(ttlMs), 0n, repeatable);

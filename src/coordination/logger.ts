@@ -9,8 +9,9 @@ import {
 } from '../lib/logger.js';
 
 /**
- * Converts the option `logger`. The result's `warn` and `error` never throw: if there is no logger
- * or it throws, the line becomes a process warning.
+ * Creates the coordinator's logger from the option `logger`. Its methods `warn` and `error` never
+ * throw: if the application gave no logger, or if that logger throws, the message becomes a process
+ * warning.
  */
 export function coordinatorLogger(clock: Clock, given?: Logger | ConsoleLogger): Logger {
   // Limit repeated warnings, because thousands of items can fail together.

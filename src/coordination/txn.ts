@@ -101,7 +101,10 @@ const TRANSACTION: Rules<Transaction<unknown>> = {
   else: is.array,
 };
 
-/** The forms of comparisons and operations, by the property that identifies each. */
+/**
+ * The validation rules for each form of comparison or operation, keyed by the property that
+ * identifies the form, such as `put` or `delete`.
+ */
 type Forms = Readonly<Record<string, Record<string, Rule>>>;
 
 const COMPARED = { key: is.bytes, is: is.oneOf('=', '!=', '<', '>') };

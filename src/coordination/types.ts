@@ -7,7 +7,7 @@ export interface Prefix {
   readonly prefix: Key;
 }
 
-/** The option of everything that can be cancelled. */
+/** The option that every cancellable call accepts. */
 export interface Cancellable {
   /** Cancels the call, which then rejects with the reason of the signal. */
   readonly signal?: AbortSignal | undefined;

@@ -60,7 +60,7 @@ export interface KeySelector {
 
 export { prefixRange };
 
-/** Converts `key` or `{ prefix }`. */
+/** Converts a key or a `{ prefix }` to the key range of a request. */
 export function toRange(keys: Key | Prefix): KeySelector {
   return typeof keys === 'object' && 'prefix' in keys ? prefixRange(keys.prefix) : { key: keys };
 }

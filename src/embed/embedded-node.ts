@@ -24,8 +24,8 @@ import { warningLogger } from './warning-logger.js';
 /** The events of an embedded node. */
 export interface NodeEvents {
   /**
-   * The leader or the term has changed, or there is no leader. An application that was blocked may
-   * see only the last of several changes.
+   * The leader or the term has changed, or there is no leader. If the application's event loop was
+   * blocked, the listener may see only the last of several changes.
    */
   leader: [change: LeaderChange];
   /** A self-managed cluster has added, promoted, demoted or removed a member. */
@@ -157,7 +157,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const client = this.client();
     try {
       await this.#link.until(() => this.#link.state.isReady, Infinity, over);
-      // A linearizable read waits for everything that was committed before.
+      // Use a linearizable read, which completes only when this member has applied everything that
+      // was committed before the read.
       const call = { signal: over, timeoutMs: Infinity, waitForReady: true };
       await client.get('\0', { keysOnly: true }, call);
     } catch (thrown) {
@@ -236,8 +237,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
   /**
    * Repairs a cluster that has lost its majority permanently, as `raftkv repair` does: this member
    * becomes a new cluster with the data that it has. Call it only when an operator has decided to
-   * repair. Voters that do not answer may merely be partitioned, and everything that they have
-   * accepted is then lost.
+   * repair. Voters that do not answer may merely be partitioned, and any writes that only they have
+   * received are lost in the repair.
    *
    * @returns true if `confirm` agreed, in which case the repair is done and the node is ready
    * @throws NodeError NODE_CANNOT_REPAIR if there is a leader, a majority answers, or another
@@ -276,7 +277,10 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     return this.close();
   }
 
-  /** Calls one of the methods that the member offers only to its nodes. */
+  /**
+   * Calls one of the internal methods that the member offers only to the EmbeddedNode objects that
+   * are connected to it.
+   */
   async #ask(path: string, request: string, timeoutMs: number): Promise<string> {
     const { signal } = this.#stopped;
     const channel = new LinkChannel(this.#link, { endpoint: this.name, clock: this.#clock });

@@ -18,7 +18,7 @@ export type NodeErrorCode =
 
 /** An error of an embedded member. Calls can also fail with the errors of a client. */
 export class NodeError extends RaftkvError {
-  /** The same call may succeed later. */
+  /** Whether the same call may succeed if it is repeated later. */
   readonly retryable: boolean;
   /** Always false: these errors do not concern a write. */
   readonly maybeApplied = false;

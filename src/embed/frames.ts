@@ -43,7 +43,7 @@ interface FrameSocketListener<Head> {
  * and bytes. Frames of one turn of the event loop are written together.
  */
 export class FrameSocket<Sent, Received> {
-  /** The frames between #start and #end have not been written. */
+  /** The output buffer. The frames between #start and #end are not written to the socket yet. */
   #output = EMPTY;
   #start = 0;
   #end = 0;
@@ -120,7 +120,8 @@ export class FrameSocket<Sent, Received> {
   }
 
   #openWindow(): void {
-    // Wait for the end of the turn, so that a busy stream cannot monopolize the event loop.
+    // If frames were sent in this event loop turn, keep senders paused until the turn ends, so that
+    // a busy stream cannot monopolize the event loop.
     if (this.#isFlushDue || !this.socket.writable) return;
     const wasFull = this.isFull;
     this.#windowBytes = 0;

@@ -24,8 +24,8 @@ import { type CallHead, type MemberHead, NO_CALL, type NodeHead } from './protoc
 const DISCONNECTED: CallStatus = { code: Status.UNAVAILABLE, message: EtcdError.stopped };
 
 /**
- * A queue above this size means that the member has stopped reading requests, because its process
- * is suspended or hangs.
+ * If more than this many bytes are queued for the member, it has stopped reading requests, because
+ * its process is suspended or hangs.
  */
 const MAX_QUEUED_BYTES = 256 * 1024 * 1024;
 
@@ -35,7 +35,7 @@ export interface Link {
   readonly connection: MemberConnection | null;
   /** Why `connection` is currently null. */
   readonly obstacle?: string | undefined;
-  /** The link will not connect again. */
+  /** True if the link has ended and will not connect again. */
   readonly isOver: boolean;
   /** Resolves when `isDone` holds, the timeout expires, a signal fires, or the link ends. */
   until(
@@ -46,7 +46,7 @@ export interface Link {
 }
 
 interface LinkChannelOptions {
-  /** The name of the member in errors. */
+  /** The name by which errors refer to the member. */
   readonly endpoint: string;
   readonly clock: Clock;
   /** The user whose permissions apply. If undefined, calls have all permissions. */
@@ -108,7 +108,10 @@ export class LinkChannel implements Channel {
   }
 }
 
-/** A call that the member, the caller, the deadline or the channel can end. */
+/**
+ * A call in progress. It ends when the member finishes it, the caller cancels it, its deadline
+ * passes, or the channel is closed.
+ */
 class OpenCall implements ChannelStream, Bounded {
   readonly isUnary: boolean;
   readonly deadline: number;

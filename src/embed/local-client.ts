@@ -1,4 +1,7 @@
-/* Lets a command reach an embedded member on this machine, which may have no client port. */
+/*
+ * Lets the `raftkv` command-line tool reach an embedded member on this machine, even if the member
+ * has no client port.
+ */
 import { ClusterClient, type ClusterClientOptions } from '../client/cluster-client.js';
 import { ConfigError } from '../config/errors.js';
 import { SystemClock } from '../lib/clock.js';
@@ -76,7 +79,8 @@ class LocalLink implements Link {
 }
 
 /**
- * Returns the directory of the only member without `dataDir` that this user runs.
+ * Finds the embedded member that this user runs without the `dataDir` option, and returns its
+ * temporary data directory.
  * @throws ConfigError if there is no such member, or more than one
  */
 export async function findTemporaryMember(): Promise<string> {

@@ -37,8 +37,8 @@ export function memberSocket(dataDir: string): string {
 }
 
 /**
- * Returns the file's stats, or null unless it exists and belongs to this user. Windows does not
- * report the owner, so any existing file counts there.
+ * Returns the file's stats if it exists and belongs to this user, and null otherwise. Windows does
+ * not report the owner, so there every existing file counts as this user's.
  */
 export function ownFile(path: string) {
   try {

@@ -1,12 +1,13 @@
 /*
- * The named pipe that replaces a Unix socket on Windows. Every user of the machine can list the
- * pipes, open any of them for reading, and take over the name of a pipe whose process has died.
- * Node.js cannot change that.
+ * On Windows, a named pipe replaces the Unix socket. Every user of the machine can list the pipes,
+ * open any of them for reading, and take over the name of a pipe whose process has died. Node.js
+ * cannot restrict that access.
  *
- * So a file in the data directory holds the name of the pipe and a random password for each side.
- * The caller sends its password first, and the listener sends nothing until it has checked that
- * password. An attacker who takes over the name learns only the password for a listener that no
- * longer exists.
+ * The two sides therefore authenticate each other. A file in the data directory holds the name of
+ * the pipe and a random password for each side. The caller sends its password first, and the
+ * listener sends nothing until it has checked that password. An attacker who takes over the name
+ * receives the caller's password, but that password is useless, because the only listener that
+ * accepted it no longer exists.
  */
 import { randomBytes, timingSafeEqual } from 'node:crypto';
 import { once } from 'node:events';
@@ -23,7 +24,10 @@ function parsePipeFile(file: Buffer) {
   return { path, callerPassword: part(1), listenerPassword: part(2) };
 }
 
-/** Resolves to null unless the process that has written `file` listens and answers. */
+/**
+ * Connects to the pipe that `file` names. Resolves to null if the process that wrote `file` is not
+ * listening or does not answer.
+ */
 export async function connectToPipe(file: string): Promise<Socket | null> {
   try {
     const { path, callerPassword, listenerPassword } = parsePipeFile(await readFile(file));
@@ -66,8 +70,8 @@ export async function listenOnPipe(
     server.close();
     throw thrown;
   });
-  // Remove the file first. Otherwise a caller would wait on the closed pipe for as long as the pipe
-  // still has connections.
+  // Remove the file before closing the server. A closed pipe continues to exist while it has
+  // connections, and a new caller that found its name in the file would wait on it all that time.
   return () => rm(file, { force: true }).finally(() => server.close());
 }
 

@@ -117,17 +117,17 @@ export interface NodeOptions extends ServerOptions {
  */
 export type SharedNodeOptions = Omit<NodeOptions, 'logger' | 'signal'>;
 
-/** The member that a node asks for. */
+/** Describes the member that a node wants to start or connect to. */
 export interface MemberPlan {
-  /** `dataDir` is absolute. */
+  /** The options of the member, with `dataDir` resolved to an absolute path. */
   readonly options: SharedNodeOptions & { readonly dataDir: string };
-  /** The application has given no `dataDir`. */
+  /** True if the application has given no `dataDir`, so the data directory is temporary. */
   readonly isTemporary: boolean;
 }
 
 /**
- * A single-member cluster derives its member id and cluster id from this URL, as in
- * `raftkv server`.
+ * The default peer URL of a single-member cluster, which derives its member id and cluster id from
+ * this URL, as in `raftkv server`.
  */
 const LONE_PEER_URL = 'http://localhost:2380';
 

@@ -32,7 +32,10 @@ export interface CallHead {
   readonly path: string;
   /** If absent, the call has no timeout. */
   readonly timeoutMs: number | undefined;
-  /** The node's `performance.now()`. Absent in a simulation, and if the node runs release 0.3.0. */
+  /**
+   * The node's `performance.now()` when it sent the call. Absent in a simulation, and if the node
+   * runs release 0.3.0.
+   */
   readonly sentAt?: number | undefined;
   readonly requireLeader: boolean | undefined;
   /** If absent, the call has all permissions. */
@@ -45,7 +48,7 @@ export type NodeHead =
   | { readonly kind: 'halfClose' | 'cancel' }
   /** The sender is the `raftkv` command-line tool, which never takes the member over. */
   | { readonly kind: 'command' }
-  /** The node closes its coordinators, and will then disconnect. */
+  /** The node has begun to close. It will disconnect after it has closed its coordinators. */
   | { readonly kind: 'closing' }
   /** The answer to `stopping`: the node has no unary calls left, and starts no more calls. */
   | { readonly kind: 'drained' };
@@ -67,19 +70,19 @@ export type MemberHead =
   | { readonly kind: 'stopping' }
   | { readonly kind: 'failed'; readonly error: PackedError };
 
-/** What a node knows about its member without asking. */
+/** The state that the member pushes to its nodes, so that they can read it without a call. */
 export interface MemberState {
   readonly status: NodeStatus;
   readonly clientUrls: readonly string[];
   /** Whether `Server.ready` has resolved, and the member still runs. */
   readonly isReady: boolean;
-  /** Null while there is a leader. */
+  /** Explains why the member has no leader. Null while it has one. */
   readonly whyNoLeader: string | null;
 }
 
 /** The `workerData` of the thread. */
 export interface ThreadData extends MemberPlan {
-  /** `cluster.discover` is a function. It stays in the application's thread. */
+  /** True if `cluster.discover` is a function, which stays in the application's thread. */
   readonly hasDiscoverFunction: boolean;
   /** The V8 flags in `process.execArgv` that set the heap size. */
   readonly heapFlags: readonly string[];
@@ -103,7 +106,7 @@ export type FromThread =
   | { readonly kind: 'log'; readonly line: LogLine }
   /** Asks for a call of `cluster.discover`. */
   | { readonly kind: 'discover' }
-  /** The thread holds no lock and no port any more. */
+  /** The thread is about to exit, and has released all its locks and ports. */
   | { readonly kind: 'ended'; readonly error: PackedError | null };
 
 /** Messages to the thread. */

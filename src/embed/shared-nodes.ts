@@ -31,7 +31,8 @@ export async function shareNode<Node>(
   const { dataDir } = options;
   for (let shared = nodes.get(dataDir); shared; shared = nodes.get(dataDir)) {
     requireSameMember(options, shared.options);
-    // If the other call's start fails or is canceled, this call starts a node itself.
+    // Wait for the node that an earlier call is starting. If that start fails or is canceled, this
+    // call starts a node itself.
     const node = await unlessAborted(shared.node, signal).catch(() => null);
     signal?.throwIfAborted();
     if (node !== null && nodes.get(dataDir) === shared) return node;
@@ -88,7 +89,7 @@ export function requireSameMember(
  */
 function* flatten(options: object, prefix = ''): Iterable<[string, string | undefined]> {
   for (const [key, value] of Object.entries(options)) {
-    // Members of 0.3.0 send this option under its former name.
+    // A member that runs release 0.3.0 sends `allowBootstrap` under its former name.
     const path = prefix + (key === 'allowFounding' ? 'allowBootstrap' : key);
     if (isObject(value)) yield* flatten(value, `${path}.`);
     else yield [path, JSON.stringify(value)];

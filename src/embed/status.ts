@@ -6,9 +6,9 @@ export interface ClusterMember {
   readonly name: string;
   /** A learner has all data, but no vote. */
   readonly isLearner: boolean;
-  /** Where other members reach it. */
+  /** The URLs at which other members reach this member. */
   readonly peerUrls: readonly string[];
-  /** Where clients reach it. Empty without a client port. */
+  /** The URLs at which clients reach this member. Empty if it has no client port. */
   readonly clientUrls: readonly string[];
 }
 
@@ -73,7 +73,10 @@ export interface MembershipChange {
 
 /** What `EmbeddedNode.repair` is about to do. */
 export interface RepairPlan {
-  /** The revision of this member. Later writes are lost, unless they are in its log. */
+  /**
+   * The revision that this member has applied. The repair loses later writes, except those that are
+   * already in this member's log.
+   */
   readonly revision: number;
   /** The names of the voters that do not answer. */
   readonly missing: readonly string[];

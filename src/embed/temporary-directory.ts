@@ -26,8 +26,8 @@ export function temporaryDirectory({ name, listenPeerUrls }: ServerConfig): stri
 
 /**
  * Returns the folder that holds all temporary data directories of this user. It may not exist yet.
- * If the usual name belongs to another user or is world-writable, the name gets a numeric suffix.
- * The numbered folder stays in use even after the usual name becomes free.
+ * If a folder with the default name belongs to another user or is world-writable, the name gets a
+ * numeric suffix. The numbered folder stays in use even after the default name becomes free.
  */
 export function temporaryDirectories(): string {
   const first = firstFolder();
@@ -85,7 +85,7 @@ export async function prepareTemporaryDirectory(dataDir: string): Promise<void> 
 
 /**
  * Removes the directory. The caller must hold the lock of `nodesDirectory` until this returns.
- * @param isKept selects the files to keep by name. If there are any, the directory stays
+ * @param isKept selects by name the files to keep. If any file is kept, the directory stays too
  * @returns the paths of the kept files
  */
 export async function removeTemporaryDirectory(
@@ -99,8 +99,8 @@ export async function removeTemporaryDirectory(
     else if (path !== lockFolder(dataDir)) await rm(path, { recursive: true });
   }
   if (kept.length > 0) return kept;
-  // Rename the directory before deleting it. Another process may start to use the original path at
-  // any time, and a rename is atomic.
+  // Rename the directory before deleting it, because another process may start to use the original
+  // path at any time. A rename is atomic, so that process never sees a half-deleted directory.
   const removed = `${dataDir}-${randomBytes(4).toString('hex')}`;
   await rename(dataDir, removed).then(
     () => rm(removed, { recursive: true, maxRetries: 3 }),

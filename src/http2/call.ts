@@ -47,9 +47,9 @@ export interface Connection extends ChargedConnection {
 export abstract class Call implements CallContext, SendingCall {
   readonly outgoing: Outgoing;
   readonly budget: CallMemory;
-  /** Monotonic time in ms; Infinity without a deadline. */
+  /** The deadline as a monotonic time in ms, or Infinity if the call has none. */
   readonly deadline: number;
-  /** Monotonic time in ms. */
+  /** When the call's headers were received, as a monotonic time in ms. */
   readonly openedAt: number;
   readonly unreadMs: number;
   readonly isFlooding: boolean;
@@ -120,7 +120,10 @@ export abstract class Call implements CallContext, SendingCall {
     this.#read(bytes, start, end, isLast);
   }
 
-  /** A frame can contain thousands of messages, so reading yields when the time slice is over. */
+  /**
+   * Reads the messages in a frame. A frame can contain thousands of them, so reading pauses when
+   * the time slice is over, and continues in a later turn.
+   */
   #read(bytes: Buffer, start: number, end: number, isLast: boolean): void {
     if (!this.isLive) return;
     const reader = (this.#reader ??= this.#createReader());
@@ -237,7 +240,7 @@ export abstract class Call implements CallContext, SendingCall {
     this.head = NO_HEADERS;
   }
 
-  /** Ignores further input. */
+  /** Marks the call as over, so that further input is ignored. */
   protected setOver(status: Status): void {
     this.isOver = true;
     this.#reader = null;

@@ -127,7 +127,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     return now + RESPONSE_MS;
   }
 
-  // CallConnection, for the calls
+  // Methods of CallConnection, which the calls use
 
   send(call: ClientCall, message: Uint8Array): void {
     this.#sender.send(call, message);
@@ -144,7 +144,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     if (!call.isClosedByServer || !isComplete) this.#control.reset(call.id, ErrorCode.CANCEL);
   }
 
-  // MessageHeaders, for the sender
+  // Methods of MessageHeaders, which the sender uses
 
   headers(streamId: number): Buffer {
     const { path = '', deadline = Infinity } = this.#calls.get(streamId) ?? {};
@@ -159,7 +159,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     return null;
   }
 
-  // FrameListener, for the server's frames
+  // Methods of FrameListener, which handle the server's frames
 
   #onChunk(chunk: Buffer): void {
     this.#receivedAt = performance.now();
@@ -255,7 +255,7 @@ export class ClientConnection implements CallConnection, MessageHeaders, FrameLi
     this.#control.pingAck(payload);
   }
 
-  /** Close at once without waiting for the remaining calls, because callers retry. */
+  /** Closes the connection at once. Open calls are not awaited, because their callers retry. */
   onGoAway(text: string): void {
     this.close(text === '' ? 'the server has ended the connection' : text);
   }

@@ -65,7 +65,7 @@ export class GrpcClient {
   #nextCheckId = 0;
   #isConnecting = false;
   #retries = 0;
-  /** Monotonic time in ms. */
+  /** When the backoff ends, as a monotonic time in ms. */
   #retryAt = 0;
   #lastFailure = '';
 
@@ -164,8 +164,8 @@ export class GrpcClient {
   }
 
   /**
-   * Pings or closes a silent connection, and schedules the next check. As with call deadlines,
-   * pending input is read before the check runs.
+   * Pings or closes a silent connection, and schedules the next check. The check runs only after
+   * pending input has been read, so that an answer that has already arrived is not missed.
    */
   #checkConnection(): void {
     deadlines.delete(this.#nextCheckId);

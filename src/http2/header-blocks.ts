@@ -15,8 +15,8 @@ const MAX_BLOCK_BYTES = 64 * 1024;
  */
 const MAX_CACHED_BLOCKS = 64;
 /**
- * The limit for the decoded size of the cached headers. A block of a few bytes can refer to a large
- * header many times. The headers of a call usually take about 400 bytes.
+ * The limit for the total decoded size of the cached headers. It is needed because a block of a few
+ * bytes can refer to a large header many times. The headers of a call usually take about 400 bytes.
  */
 const MAX_CACHED_BYTES = 16 * 1024;
 /**
@@ -35,9 +35,9 @@ export interface Head {
 export class HeaderBlocks<H extends Head> {
   readonly #decoder = new HpackDecoder(MAX_HEADER_LIST_BYTES);
   /**
-   * Decoded headers by their encoded block. After the first call of a method, a client usually
-   * sends only references to the dynamic table. Equal blocks have equal headers until the table
-   * changes.
+   * Caches decoded headers by their encoded block. After the first call of a method, a client
+   * usually sends the same block again, consisting only of references to the dynamic table. Equal
+   * blocks decode to equal headers as long as that table does not change.
    */
   readonly #cache = new Map<string, H>();
   #cacheGeneration = 0;
@@ -50,7 +50,7 @@ export class HeaderBlocks<H extends Head> {
   #lastHead: H | null = null;
   /** The stream whose header block is incomplete, or 0 if there is none. */
   openStreamId = 0;
-  /** The flags of the HEADERS frame with which the last joined block began. */
+  /** The flags of the HEADERS frame that began the latest block that was split over frames. */
   openFlags = 0;
   readonly #fragments = new GrowingBuffer();
 
@@ -114,7 +114,7 @@ export class HeaderBlocks<H extends Head> {
   }
 }
 
-/** Whether `text` is these bytes in Latin-1. */
+/** Whether `text` equals the bytes from `start` to `end`, read as Latin-1. */
 function isEqual(text: string, bytes: Buffer, start: number, end: number): boolean {
   if (text.length !== end - start) return false;
   for (let i = 0; i < text.length; i++) if (text.charCodeAt(i) !== bytes[start + i]) return false;

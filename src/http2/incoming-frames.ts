@@ -40,7 +40,7 @@ export interface FrameListener<H extends Head> {
   onSettings(): void;
   onSettingsAck?(): void;
   onPing(payload: Buffer): void;
-  /** The other end opens or accepts no more calls. */
+  /** Called when the other end announces that it will open or accept no more calls. */
   onGoAway?(text: string): void;
   /** @param streamId 0 for the connection window */
   onWindowUpdate(streamId: number, more: number): void;

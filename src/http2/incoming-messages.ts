@@ -8,7 +8,10 @@ import { Status } from '../rpc/status.js';
 export const MESSAGE_PREFIX_BYTES = 5;
 const EMPTY = Buffer.alloc(0);
 
-/** A view may retain a buffer of up to twice its own size plus this many bytes. */
+/**
+ * `viewOrCopy` returns a view only if the buffer that the view keeps in memory is at most twice the
+ * size of the view plus this many bytes.
+ */
 const SPARE_BYTES = 1024;
 /** Up to this size a loop is faster than `Buffer.copy`. */
 const MAX_LOOP_BYTES = 64;
@@ -31,7 +34,7 @@ export function viewOrCopy(bytes: Buffer, start: number, end: number): Buffer {
  * specification).
  */
 export class MessageReader {
-  /** The prefix of the next message, then the message. */
+  /** Collects the prefix of the next message, and after that the message itself. */
   readonly #received = new GrowingBuffer();
   #flag = 0;
   /** The length of the message, or null while its prefix is incomplete. */
@@ -57,7 +60,10 @@ export class MessageReader {
     return this.#length !== null || this.#received.length > 0;
   }
 
-  /** @returns `end`, or the start of the next message if the time slice ended first */
+  /**
+   * @returns the position at which reading stopped: `end`, or the start of the next message if the
+   *   time slice ended first
+   */
   push(bytes: Buffer, start: number, end: number, slice = ENDLESS): number {
     for (let at = start; at < end;) {
       const wanted = this.#length ?? MESSAGE_PREFIX_BYTES;

@@ -14,7 +14,7 @@ const BLOCK_BYTES = 64 * 1024;
 const MIN_LEFT_BYTES = 4 * 1024;
 const MAX_SPARE_BLOCKS = 16;
 
-/** Memory for frames. The bytes before `free` are in use. */
+/** A buffer for outgoing frames. The bytes before the offset `free` are in use. */
 interface Block {
   readonly bytes: Buffer;
   free: number;

@@ -52,7 +52,8 @@ const HEADERS_NOT_INDEXED = Buffer.concat([
 ]);
 /**
  * The same headers as references to the dynamic table. Adding `grpc-status: 0` to the table shifts
- * the indexes, so there is one version for before that and one for after.
+ * their indexes. HEADERS_NEWEST is used until that field is added, and HEADERS_BEFORE_STATUS
+ * afterwards.
  */
 const HEADERS_NEWEST = Buffer.from([STATUS_200, NEWEST + 1, NEWEST]);
 const HEADERS_BEFORE_STATUS = Buffer.from([STATUS_200, NEWEST + 2, NEWEST + 1]);
@@ -61,14 +62,17 @@ const OK_NOT_INDEXED = literal(NOT_INDEXED, STATUS_FIELD, '0');
 const OK_NEWEST = Buffer.from([NEWEST]);
 
 /**
- * Encodes the header blocks of the replies on one connection. It adds the three fields that every
- * successful reply has to the client's dynamic table (RFC 7541, 2.3.2). From then on, the headers
- * of such a reply take three bytes and its trailers one byte. The caller must send every returned
- * block, in the order in which they were returned.
+ * Encodes the header blocks of the replies on one connection. Every successful reply has the same
+ * three fields, so the encoder adds them to the client's dynamic table (RFC 7541, 2.3.2). From then
+ * on, the headers of such a reply take three bytes and its trailers one byte. The caller must send
+ * all returned blocks, in the order in which they were returned.
  */
 export class ReplyHeaders implements MessageHeaders {
   #tableBytes = DEFAULT_TABLE_BYTES;
-  /** Whether the client's table contains the headers, and `grpc-status: 0`. */
+  /**
+   * Whether the client's dynamic table contains the reply headers (`#hasHeaders`) and the trailer
+   * `grpc-status: 0` (`#hasOk`).
+   */
   #hasHeaders = false;
   #hasOk = false;
   /**
@@ -126,7 +130,10 @@ export class ReplyHeaders implements MessageHeaders {
   }
 }
 
-/** Encoded once, because an overloaded member sends it thousands of times per second. */
+/**
+ * The reply `too many requests`. It is encoded in advance, because an overloaded member sends it
+ * thousands of times per second.
+ */
 const REFUSAL = headersAndTrailers(TOO_MANY_REQUESTS);
 
 function headersAndTrailers(status: CallStatus | null): Buffer {

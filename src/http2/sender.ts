@@ -125,7 +125,7 @@ export class Sender {
   pump(): void {
     for (const call of this.#ready) {
       if (this.#window <= 0 || this.#output.isCongested) return;
-      // #pump adds the call again, at the end, if it can send more.
+      // If the call still has more to send afterwards, #pump puts it back at the end of the set.
       this.#ready.delete(call);
       this.#pump(call, MAX_BYTES_PER_ROUND);
     }
@@ -316,7 +316,10 @@ export class Outgoing {
     this.bytes += prefix.length + message.length;
   }
 
-  /** The last part, with room for `size` more bytes. */
+  /**
+   * Returns a part at the end of the queue that has room for `size` more bytes. Appends a new part
+   * if necessary.
+   */
   #joinedWith(size: number, parts: Fifo<Part>): Part {
     if (this.#joined && this.#joined.end + size <= this.#joined.bytes.length) return this.#joined;
     // Size the buffer by what is already queued, so that a single small message takes little

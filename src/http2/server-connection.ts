@@ -79,7 +79,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   receivedAt = 0;
   /** How long that input has waited to be read. */
   unreadMs = 0;
-  /** Whether many other calls wait with the call that is being opened. */
+  /** Whether the connection floods the member (see FLOOD_CALLS) as the current call is opened. */
   isFlooding = false;
   #lastReceivedAt = performance.now();
   readonly #stream: Duplex;
@@ -106,8 +106,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   /** The memory of that input, without the chunk that is being read. */
   #unreadBytes = 0;
   /**
-   * The value of `#lastId` when input began to queue up, and the owner under which the scheduler
-   * has queued the task that reads this input.
+   * `#idBeforeBacklog` is the value that `#lastId` had when input began to queue up. `#scheduledAs`
+   * is the owner in whose scheduler queue the task that reads this input is waiting.
    */
   #idBeforeBacklog = 0;
   #scheduledAs = MEMBER;
@@ -216,7 +216,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     void this.memory.finish(steps).then(() => (this.#isExpiring = false));
   }
 
-  /** A connection may have thousands of calls, so this yields when the time slice is over. */
+  /** Visits all calls. There may be thousands, so this yields when the time slice is over. */
   *#eachCall(visit: (call: Call) => unknown): Generator<void, void> {
     for (const call of this.#calls.values()) {
       visit(call);
@@ -265,7 +265,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (more !== 0) this.memory.add(more);
   }
 
-  // For the calls
+  // Methods that the calls use
 
   /**
    * Whether there is enough memory to begin or continue a read request with a reply of this size.
@@ -343,9 +343,9 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   // Input from the client
 
   /**
-   * Accepts input even while earlier input is still queued. The time that a request spends in the
-   * socket cannot be measured, so an overloaded member that left requests there would not notice
-   * that their deadlines have passed.
+   * Takes input from the socket even while earlier input is still queued, and records when it
+   * arrived. The time that a request spends in the socket cannot be measured, so an overloaded
+   * member that left requests there would not notice that their deadlines have passed.
    */
   #onChunk(bytes: Buffer): void {
     if (this.#isClosed) return;
@@ -394,8 +394,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
   };
 
   /**
-   * Frees the queued input. A pending write can keep a closed connection in memory, and its input
-   * would no longer be charged to the budget.
+   * Frees the queued input of a closed connection. A pending write can keep the connection in
+   * memory, and the input would then use memory that is no longer charged to the budget.
    */
   #discardInput(): void {
     this.#input = new Fifo();
@@ -413,7 +413,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     this.#unreadBytes -= bytes.length;
     const readBytes = this.#frames.push(bytes, this.memory.budget.scheduler);
     if (readBytes < bytes.length) {
-      // Copy a small remainder, so that its requests do not retain the whole chunk.
+      // If only a small part of the chunk is left, copy it, so that the requests in that part do
+      // not keep the whole chunk in memory.
       chunk.bytes = viewOrCopy(bytes, readBytes, bytes.length);
       this.#unreadBytes += chunk.bytes.length;
     } else {
@@ -530,7 +531,7 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     if (isLast) call.receive(EMPTY, 0, 0, true);
   }
 
-  /** Answers a request that does not become a call. */
+  /** Answers a request at once with the header block `block`, without creating a call for it. */
   #refuse(streamId: number, isLast: boolean, block: Buffer): void {
     this.#output.frame(FrameType.HEADERS, Flag.END_HEADERS | Flag.END_STREAM, streamId, block);
     if (!isLast) this.#control.reset(streamId, ErrorCode.NO_ERROR);
@@ -566,8 +567,8 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
     const { sentFrames } = this.sender;
     const hasSent = sentFrames !== this.#sentFramesAtPing;
     this.#sentFramesAtPing = sentFrames;
-    // A ping is not useless if we have sent data since the last one, because grpc-go pings while it
-    // receives data, to measure the bandwidth.
+    // Count the ping as a useless frame only if we have sent no data since the last ping. grpc-go
+    // legitimately pings while it receives data, to measure the bandwidth.
     if (!hasSent) this.#frames.guard.onUselessFrame();
     this.#pingPolicy?.onPing(performance.now(), hasSent, this.#calls.size > 0);
     this.#control.pingAck(payload);

@@ -6,7 +6,7 @@ import type { ReceiveLimit } from '../rpc/receive-limit.js';
 import type { OutputPool } from './output.js';
 
 export interface GrpcServerOptions {
-  /** What clients can call. */
+  /** The services that clients can call. */
   readonly tables: readonly ServiceTable[];
   /** Converts an error that a handler throws into the status that the client sees. */
   readonly toStatus: (error: Error) => CallStatus;

@@ -96,8 +96,8 @@ export class GrpcServer {
   }
 
   /**
-   * Begins a graceful shutdown. Ends streams, and calls that wait for an event, with `status`, and
-   * refuses new calls. Resolves when the last call has been answered and every connection is
+   * Begins a graceful shutdown. New calls are refused. Streams, and unary calls that wait for an
+   * event, end with `status`. Resolves when the last call has been answered and every connection is
    * closed, which may never happen if a client does not read.
    */
   drain(status: CallStatus): Promise<void> {

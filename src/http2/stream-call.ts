@@ -93,7 +93,7 @@ export class StreamCall extends Call implements ServerStream {
     this.failWith(status);
   }
 
-  /** An exception from the handler ends only this call. */
+  /** Runs code of the handler. If it throws, only this call ends, not the connection. */
   #guarded(run: () => void): void {
     try {
       run();

@@ -101,7 +101,10 @@ export class UnaryCall extends Call implements UnaryContext {
     this.#onCancel?.();
   }
 
-  /** A call with a cancel listener waits for an event, so it may never end by itself. */
+  /**
+   * Ends the call if it has a cancel listener. Such a call is waiting for an event, so it might
+   * never end by itself.
+   */
   drain(status: CallStatus): void {
     if (this.#onCancel) this.failWith(status);
   }

@@ -92,7 +92,10 @@ export class AlarmTable {
   readonly #alarms = new Map<string, Alarm>();
   readonly #changed = new Map<string, KvWrite>();
 
-  /** @param automaticRestore the alarm RESTORED, which is stored in the StateRecord */
+  /**
+   * @param automaticRestore present while the alarm RESTORED is active. Unlike the other alarms, it
+   *   is stored in the StateRecord
+   */
   constructor(
     alarms: readonly Alarm[],
     public automaticRestore?: AutomaticRestore,

@@ -77,8 +77,9 @@ export class ChangeLog {
     const { records } = this.mvcc;
     for (let sub = first; ; sub++) {
       this.#checkNotCompacted(revision);
-      // The compact revision may have no changes, because a backup that was restored with
-      // --bump-revision starts at such a revision.
+      // Every revision has at least one change, except the first revision and possibly the compact
+      // revision: a backup that was restored with --bump-revision starts at a compact revision that
+      // has no changes.
       const mustExist = sub === 0 && revision > FIRST_REVISION && revision !== this.compactRevision;
       const kv = mustExist ? records.readOnce(revision, sub) : records.find(revision, sub);
       if (kv === null) return;

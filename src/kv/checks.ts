@@ -82,8 +82,8 @@ const FAILURE = fieldTag(3, DELIMITED);
 const REQUEST_TXN = fieldTag(4, DELIMITED);
 
 /**
- * Counts the operations of an encoded transaction before it is decoded. One request could otherwise
- * fill the heap with 700,000 objects, and block the event loop.
+ * Counts the operations of an encoded transaction before it is decoded. Without this check,
+ * decoding one request could fill the heap with 700,000 objects and block the event loop.
  *
  * @throws KvError KV_TOO_MANY_OPERATIONS. @throws MalformedMessageError
  */
@@ -188,7 +188,7 @@ class BranchChanges {
   #puts = new BTree<KeyString, true>(undefined, compareKeys);
   readonly #deletes = new KeySet();
 
-  /** Ignores a deletion whose range has no end, as etcd does. */
+  /** Records a deletion. As in etcd, a deletion whose range has no end is not recorded. */
   delete(request: DeleteRangeRequest): void {
     if (request.rangeEnd !== FROM_KEY) this.#deletes.add(request);
   }

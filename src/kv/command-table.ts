@@ -23,8 +23,9 @@ interface CommandDescription {
    */
   readonly refusedDuring: readonly ('corrupt' | 'noSpace' | 'restore')[];
   /**
-   * Whether `maxRequestBytes` applies. It does not apply to commands whose size no client chooses,
-   * because a small limit would prevent leases from expiring and backups from being restored.
+   * Whether `maxRequestBytes` applies. Commands whose size does not depend on a client are exempt,
+   * because a small limit would otherwise prevent leases from expiring and backups from being
+   * restored.
    */
   readonly isSizeLimited: boolean;
   /** Whether the command changes the member list, the cluster settings or the timeline. */

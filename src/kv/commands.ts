@@ -7,8 +7,9 @@ import { asKvError, KvError, notCapable } from './errors.js';
 
 /**
  * The kinds of commands in the log. The numbers are on disk and must never change their meaning. A
- * new kind takes any free number below 64, because the two highest bits of its byte are flags.
- * `COMMANDS` in command-table.ts describes each kind.
+ * new kind may take any free number below 64. Higher numbers are not available, because the two
+ * highest bits of the byte that holds the kind are flags. `COMMANDS` in command-table.ts describes
+ * each kind.
  */
 export const CommandKind = {
   put: 1,
@@ -151,8 +152,8 @@ export function decodePublication(payload: Buffer): Member | null {
 
 /**
  * Whether `payload` may end one of the leases in `ids`. A revocation ends the lease that it names.
- * A restore or the deletion of a user may end any lease. An expiry does not count, because the
- * leader proposed it, and the leader never renews a lease that has expired.
+ * A restore or the deletion of a user may end any lease. An expiry command is ignored here, because
+ * the leader that proposed it already treats the lease as expired and never renews it.
  */
 export function mayEndLease(payload: Buffer, ids: ReadonlySet<bigint>): boolean {
   if (readKind(payload) === CommandKind.restore) return true;
@@ -209,7 +210,10 @@ function decodeCredentials(payload: Buffer) {
 export const AuthOperation = {
   enable: 1,
   disable: 2,
-  /** A password was verified. Request: Authenticate, see proto/commands.proto. */
+  /**
+   * Completes a login whose password was verified. The request is the message Authenticate in
+   * proto/commands.proto.
+   */
   authenticate: 3,
   userAdd: 4,
   userDelete: 5,

@@ -4,7 +4,8 @@ import { type Mvcc, NEVER_COMPACTED } from './mvcc.js';
 
 /**
  * Removes compacted revisions from memory and from the store. The command `compact` only sets the
- * compact revision, which rejects reads below it. This class then scans the index in steps.
+ * compact revision, below which reads are rejected. This class then scans the index in steps and
+ * removes the old revisions.
  *
  * `finished` is the last compact revision for which the scan is complete. It is stored with every
  * batch. After a crash, an incomplete scan starts again.
@@ -64,7 +65,8 @@ export class Compaction {
       this.mvcc.removeCompacted(key, history, kept, left);
       left -= kept;
       if (left > 0) continue;
-      // The key can have more changes to remove, so the next step continues with it.
+      // This step has reached its limit. The key may have more changes to remove, so the next step
+      // starts with it.
       this.#next = key;
       return;
     }

@@ -51,7 +51,10 @@ export function* isConditionTrue(
   return matches(compare, -Number(given));
 }
 
-/** Compares the stored field with the given one: negative, 0 or positive. */
+/**
+ * Compares the key's stored field with the value in the condition. Returns a negative number if the
+ * stored field is less, 0 if they are equal, and a positive number if it is greater.
+ */
 function compareStored(
   mvcc: Mvcc,
   compare: Compare,
@@ -83,7 +86,10 @@ function compareStored(
   }
 }
 
-/** Returns the number in the condition, or 0 if its field does not match `target`. */
+/**
+ * Returns the number that the condition compares with. Returns 0 if the condition sets another
+ * field than the one that its `target` names.
+ */
 function givenNumber({ target, targetUnion }: Compare): number {
   const isMatching =
     (target === CompareTarget.VERSION && targetUnion?.case === 'version') ||

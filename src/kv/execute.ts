@@ -42,9 +42,9 @@ export interface Tables {
 }
 
 /**
- * Executes a command at the next revision. The caller commits the changes. A command that does not
- * return steps must throw before its first change, because the caller rolls back only changes that
- * were made by steps.
+ * Executes a command at the next revision. The caller commits the changes. The caller can roll back
+ * only changes that were made in steps. A command that does not run in steps must therefore throw,
+ * if at all, before its first change.
  *
  * @returns the response without its header; or, for commands that can change or read many keys, the
  *   steps that return it
@@ -141,7 +141,7 @@ function executeCompact(mvcc: Mvcc, request: Buffer): Buffer {
   return EMPTY_BODY;
 }
 
-/** As in etcd. */
+/** The maximum TTL of a lease, which is the same as in etcd. */
 export const MAX_LEASE_TTL_SECONDS = 9_000_000_000;
 
 /** The position of a command in the log. */
@@ -176,8 +176,8 @@ function executeGrant(
 }
 
 /**
- * @throws KvError KV_LEASE_NOT_FOUND, or a permission error unless the caller is a user that may
- *   write all keys of the lease
+ * @throws KvError KV_LEASE_NOT_FOUND, or a permission error if the caller is not a user with write
+ *   permission for all keys of the lease
  */
 function executeRevoke(
   mvcc: Mvcc,

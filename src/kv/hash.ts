@@ -23,9 +23,9 @@ export interface KeySpaceHash {
 const EMPTY_HASH = 1_084_519_789;
 
 /**
- * Computes a hash of the history of all keys up to a revision, in steps. The hash includes exactly
- * what the compaction keeps, so it does not depend on how many compacted revisions have already
- * been removed.
+ * Computes a hash of the history of all keys up to a revision, in steps. The hash covers exactly
+ * the changes that remain once the compaction has finished, so it does not depend on how far the
+ * compaction has progressed on this member.
  */
 export class HashRead {
   readonly #revision: number;
@@ -79,8 +79,8 @@ export class HashRead {
 
   /** @returns whether all changes of the key are in the hash */
   #visit(history: KeyHistory, budget: StepBudget): boolean {
-    // Count from the first change that the compaction keeps. A compaction step may have removed
-    // earlier changes since the last call, but it never removes this one.
+    // Count from the first change that the compaction keeps. That change is a stable starting
+    // point, whereas a compaction step may have removed earlier changes since the last call.
     const first = history.firstKept(this.#compactRevision);
     for (let position = first + this.#hashedChanges; position <= history.newest; position++) {
       const main = history.main(position);

@@ -12,8 +12,9 @@ const FAN_OUT = 64;
 export const KEY_BYTES = 120;
 /**
  * The memory that is counted for a deleted key. It is deliberately too low: a deleted key really
- * needs as much as an existing one. A compaction keeps the deletions at its own revision, so with
- * the real value the alarm NOSPACE might not clear even after all keys were deleted and compacted.
+ * needs as much as an existing one. A compaction keeps the keys that were deleted at the compact
+ * revision itself. If they counted in full, the alarm NOSPACE might not clear even after all keys
+ * were deleted and compacted.
  */
 const DELETED_KEY_BYTES = 80;
 
@@ -155,7 +156,10 @@ export function* visitInSteps(
   }
 }
 
-/** Numbers per change in `#older`: main, sub, create revision, version, size in bytes. */
+/**
+ * How many numbers `#older` stores for each change: its main revision, sub-revision, create
+ * revision, version and size in bytes.
+ */
 const STRIDE = 5;
 
 /**
@@ -225,8 +229,8 @@ export class KeyHistory {
   }
 
   /**
-   * The position of the last change at or before `revision`, or -1. It can be a deletion: see
-   * version().
+   * The position of the last change at or before `revision`, or -1 if there is none. That change
+   * may be a deletion, in which case its version() is 0.
    */
   positionAt(revision: number): number {
     const newest = this.newest;
@@ -243,8 +247,8 @@ export class KeyHistory {
 
   /** Like positionAt(), but also returns -1 if the key is deleted at `revision`. */
   livePositionAt(revision: number): number {
-    // This is a hot path. A range calls it for each key, including the many deleted keys of a busy
-    // lock.
+    // Try the newest change first, because this is a hot path: a range calls this method for each
+    // key, including the many deleted keys that a busy lock leaves behind.
     if (this.#main <= revision) return this.#version > 0 ? this.newest : -1;
     const position = this.positionAt(revision);
     return position >= 0 && this.version(position) > 0 ? position : -1;

@@ -35,10 +35,13 @@ export function keyAfter(key: KeyString): KeyString {
   return `${key}\0`;
 }
 
-/** An end that is greater than every key, because the characters of keys are bytes. */
+/** A range end that is greater than every key, because no character of a key is above 0xff. */
 export const NO_END: KeyString = '\u0100';
 
-/** Byte order. Faster in a tree than a general comparison of strings. */
+/**
+ * Compares keys in byte order. A B-tree is faster with this function than with its general-purpose
+ * comparison.
+ */
 export function compareKeys(a: KeyString, b: KeyString): number {
   return a < b ? -1 : a > b ? 1 : 0;
 }

@@ -93,7 +93,7 @@ export interface StoredLease extends LeaseRecord {
    * Lessor sets and reads it.
    */
   expiresAt: number;
-  /** Created by the first permission check that needs it. Not replicated. */
+  /** The cache of permission checks, created by the first check that needs it. Not replicated. */
   checked?: CheckedKeys | undefined;
 }
 
@@ -102,7 +102,7 @@ interface MutableLease extends StoredLease {
   remainingSeconds: number;
 }
 
-/** Attaches a key to another lease, or to none. */
+/** A pending change that moves a key to `lease`, or detaches it if `lease` is undefined. */
 interface Reattachment {
   readonly key: KeyString;
   readonly lease: MutableLease | undefined;
@@ -113,8 +113,8 @@ export const LEASE_MEMORY_BYTES = 400;
 export const ATTACHED_KEY_BYTES = 60;
 
 /**
- * Up to this many keys are always reattached in one step. Reads of leases must wait while a
- * reattachment is spread over several steps, and this makes that rare.
+ * A command reattaches at least this many keys before it may pause. Reads of leases must wait while
+ * a reattachment is spread over several steps, and this minimum makes such waits rare.
  */
 const KEYS_AT_ONCE = 1000;
 
@@ -199,7 +199,7 @@ export class LeaseTable {
   }
 
   /**
-   * @param maxOwned the most leases that the owner may have; 0: no limit
+   * @param maxOwned the maximum number of leases that the owner may have, or 0 for no limit
    * @throws KvError KV_LEASE_EXISTS, KV_TOO_MANY_LEASES
    */
   grant(record: LeaseRecord, maxOwned: number): void {
@@ -269,7 +269,10 @@ export class LeaseTable {
     this.#reattachments = [];
   }
 
-  /** Like commit(), for many keys. The command must not fail afterwards. */
+  /**
+   * Like commit(), but in steps, for commands with many keys. The changes cannot be rolled back, so
+   * the command must not fail once this has begun.
+   */
   *commitInSteps(budget: StepBudget): Steps<void> {
     if (this.#reattachments.length === 0) return;
     this.isCommitting = true;

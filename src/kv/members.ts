@@ -45,10 +45,10 @@ export function isVoter(member: { readonly isLearner: boolean }): boolean {
 }
 
 /**
- * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. If the
- * process with `incarnation` still runs, or starts later, its data directory was emptied, copied,
- * or replaced by an older copy. Two copies can have the same incarnation number, so the ids are
- * compared too.
+ * Whether `latest`, the latest known incarnation of a member, has replaced `incarnation`. If a
+ * process nevertheless runs as the replaced incarnation, then its data directory was emptied,
+ * copied, or replaced by an older copy. Two copies of a directory can have the same incarnation
+ * number, so the ids are compared too.
  */
 export function isSuperseded(incarnation: Incarnation, latest: Incarnation | undefined): boolean {
   return (
@@ -333,9 +333,9 @@ export class MemberTable {
 
   /**
    * Records the data that a member publishes. Does nothing if the member is not in the table, for
-   * example because it was removed, or if it has published a later incarnation. The second
-   * condition ensures that only one of two copies of a data directory is accepted, even if the
-   * copies never contact the same member: the copy that publishes first wins.
+   * example because it was removed. Also does nothing if the member has already published a later
+   * incarnation. This ensures that only one of two copies of a data directory is accepted, even if
+   * the copies never contact the same member: the copy that publishes first wins.
    */
   publish({
     id,
@@ -348,8 +348,9 @@ export class MemberTable {
   }: Omit<Member, 'peerURLs' | 'isLearner' | 'isRemoved' | 'management'>): void {
     const known = this.#members.get(id);
     if (known === undefined || isSuperseded(incarnation, known.incarnation)) return;
-    // Check the command version from before this entry. If this entry raises the version, it may
-    // still be applied by an older build, which does not record these options.
+    // Decide by the cluster's command version from before this entry. Even if this entry raises the
+    // version, a member with an older build may apply it. Such a build does not record `zone` and
+    // `votersOption`, and all members must end up with the same state.
     const options = this.commandVersion >= SETTINGS_VERSION && { zone, votersOption };
     this.set({ ...known, name, clientURLs, commandVersion, incarnation, ...options });
     this.#onMembersChanged();

@@ -24,8 +24,8 @@ export const FIRST_REVISION = 1;
 export const OLDER_CHANGE_BYTES = 60;
 
 /**
- * V8 stores each number from this value on in a separate heap object. This can affect two numbers
- * per key: its create revision and its mod revision.
+ * V8 stores a number in a separate heap object if it is at least this large. This can affect two
+ * numbers per key: its create revision and its mod revision.
  */
 export const BOXED_REVISION = 2 ** 31;
 export const BOXED_REVISIONS_BYTES = 2 * 16;
@@ -40,7 +40,7 @@ export const NEVER_COMPACTED = -1;
  * so that they see no uncommitted change.
  *
  * Invariant: the only changes above `revision` belong to the command that is being applied, at
- * `revision + 1`. A command that is rejected leaves none, and `revision` rises by one for each
+ * `revision + 1`. A rejected command leaves no changes behind, and `revision` rises by one for each
  * committed command that has changed a key.
  */
 export class Mvcc {

@@ -226,8 +226,8 @@ class RangeRead {
       if (typeof sortBy !== 'number') budget.spend(sortBy.length, 0);
       this.#add(key, history, history.positionAt(at));
     }
-    // Release the selected keys. A transaction keeps its finished ranges until it ends, so the
-    // values in these lists would otherwise fill the memory.
+    // Release the selected keys and their values. A transaction keeps each finished RangeRead
+    // object until the transaction ends, so these values would otherwise pile up in memory.
     this.#selected = [];
     const last = encodeRangeBody(
       this.#kvs.splice(0),
@@ -271,8 +271,8 @@ class RangeRead {
   }
 
   /**
-   * Collects a key for sorting. With a small limit, as in a lock's queue, only the first keys are
-   * kept, in sorted order.
+   * Collects a key for sorting. If the request has a small limit, as when a lock reads its queue,
+   * the key is inserted at its sorted position, and only the first `limit` + 1 keys are kept.
    */
   #select(key: KeyString, history: KeyHistory, sortBy: SortField): void {
     const selected = this.#selected;
@@ -339,7 +339,10 @@ class RangeRead {
   }
 }
 
-/** A sort target without an order means ascending. */
+/**
+ * Whether the result needs another order than ascending keys. A sort target without a sort order
+ * means ascending.
+ */
 function needsSort({ sortTarget, sortOrder }: RangeRequest): boolean {
   return sortTarget !== SortTarget.KEY || sortOrder === SortOrder.DESCEND;
 }

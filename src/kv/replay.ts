@@ -4,12 +4,12 @@ import type { KvStateMachine } from './state-machine.js';
 
 /**
  * Applies entries to the state machine of a stopped member, and flushes it. The entries may be
- * uncommitted, so the resulting state must never rejoin its cluster.
+ * uncommitted, so a member with the resulting state must never rejoin its cluster.
  *
- * @param entries the entries after `kv.appliedIndex`
- * @param requireVersion throws unless this build can apply commands of that version
+ * @param entries the entries after `first.appliedIndex`
+ * @param requireVersion throws if this build cannot apply commands of the given version
  * @param reopen completes a restore in the store, and opens the state machine again
- * @returns the state machine with all entries
+ * @returns the state machine after all entries have been applied
  */
 export async function replay(
   first: KvStateMachine,

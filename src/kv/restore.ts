@@ -6,7 +6,10 @@ import { KvError } from './errors.js';
 import type { LeaseTable } from './lease-table.js';
 import type { KvWrite } from './ports.js';
 
-/** The size of each record of an upload. A reader of the backup loads one record for each page. */
+/**
+ * The size of the blocks in which an uploaded backup is stored, one block per record. Reading a
+ * page of the backup loads one such record.
+ */
 export const BLOCK_BYTES = 32 * 1024;
 /**
  * A restore is cancelled if the client that uploads the backup does not renew the restore's lease
@@ -14,8 +17,8 @@ export const BLOCK_BYTES = 32 * 1024;
  */
 const RESTORE_TTL_SECONDS = 30;
 /**
- * The time of a restore is capped at this value. The new revision is derived from the time, and a
- * later time would raise it above 2^52.
+ * The timestamp of a restore is capped at this value. The revision after the restore is derived
+ * from the timestamp, and a later timestamp would raise that revision above 2^52.
  */
 const MAX_TIME_MS = 2 ** 42;
 

@@ -18,9 +18,9 @@ export type ApplyOutcome = KvResult | KvError;
 /** The largest response in bytes, as in etcd. */
 export const MAX_REPLY_BYTES = 2 ** 31 - 1 - 1024;
 /**
- * The limit on the results of one transaction: 128 operations could otherwise read the whole key
- * space 128 times, on every member. The limit is part of the state machine, so all members reject
- * the same transactions. It also limits deletions that return previous values.
+ * The size limit for the results of one transaction. Without it, 128 operations could read the
+ * whole key space 128 times, on every member. The limit is part of the state machine, so all
+ * members reject the same transactions. It also applies to deletions that return previous values.
  */
 export const MAX_TXN_REPLY_BYTES = 128 * 1024 * 1024;
 

@@ -5,12 +5,16 @@
 const SEGMENTS = 32;
 const BYTES_PER_SLOT = 128;
 
-/** Before each record in a segment: main (8 bytes), sub (4), length (4). */
+/**
+ * The size of the header before each record in a segment: the main revision (8 bytes), the
+ * sub-revision (4) and the length (4).
+ */
 const HEAD_BYTES = 16;
 
 /**
- * The multiplier that hashes a revision to a slot. Multiples of the golden ratio are spread evenly,
- * which leaves the most free slots after each revision for its sub-revisions.
+ * The multiplier that hashes a main revision to a slot. The sub-revisions of a revision use the
+ * slots that follow. Multiples of the golden ratio are spread evenly, which leaves the most free
+ * slots for them.
  */
 const GOLDEN_RATIO_32 = 0x9e3779b9;
 

@@ -110,12 +110,13 @@ const CHUNK_OVERHEAD_BYTES = 32;
 
 /**
  * Finds and removes the changes in the store. Keeps the keys of all chunks in memory, because
- * LevelDB cannot search synchronously.
+ * LevelDB can synchronously read only an exact key, and cannot search for the nearest one.
  */
 export class RevisionChunks {
   /**
-   * The chunk keys in ascending order. A chunk's position is the index of its first field. A
-   * deleted chunk remains in the array for a while, with a count of 0.
+   * The keys of all chunks in ascending order, with STRIDE numbers per chunk. A chunk's position is
+   * the array index of its first number. A deleted chunk remains in the array for a while, with a
+   * count of 0.
    */
   #keys = new Float64Array(STRIDE);
   #end = 0;
@@ -208,8 +209,8 @@ export class RevisionChunks {
     const deletion: KvWrite = { table: 'revision', key: this.#keyAt(position), value: null };
     const isKept = (change: Revision) =>
       !removed.some(({ main, sub }) => main === change.main && sub === change.sub);
-    // Removing a whole chunk needs no read. This helps with a large value, which is alone in its
-    // chunk.
+    // If all changes of the chunk are removed, delete the chunk without reading it. This saves the
+    // most for a large value, which is always alone in its chunk.
     const isAll = removed.length === this.#keys[position + COUNT];
     const kept = isAll ? [] : decodeChunk(this.#read(position)).filter(isKept);
     this.#keys[position + COUNT] = kept.length;
@@ -238,8 +239,9 @@ export class RevisionChunks {
   #read(position: number): Buffer {
     const key = this.#keyAt(position);
     const former = this.#replaced.get(position);
-    // Try the former key first, because another thread can complete the write that replaces the
-    // chunk between the two reads. In the opposite order, both reads could miss the chunk.
+    // A write in another thread may be moving the chunk from its former key to its new key, and can
+    // complete between the two reads. So try the former key first. In the opposite order, both
+    // reads could miss the chunk.
     const chunk = (former && this.store.get('revision', former)) ?? this.store.get('revision', key);
     if (!chunk) {
       throw new DamagedStoreError('revision', key.toString('hex'), 'the record is missing');

@@ -8,15 +8,16 @@ import { REVISION_BYTES, type RevisionChunks, type StoredChange } from './revisi
 import { encodeKeyValue } from './wire/key-value.js';
 
 /**
- * How many bytes a removal adds to pendingBytes. A smaller value makes batches larger, and a larger
- * value causes the same chunk to be rewritten in more batches.
+ * How many bytes a removal adds to pendingBytes, which decides how many removals fit into a batch.
+ * With a smaller value, batches would be larger. With a larger value, the removals from one chunk
+ * would be spread over more batches, each of which rewrites the chunk.
  */
 const REMOVAL_BYTES = 256;
 
 /**
- * A record above this size is usually alone in its chunk, and the operating system caches the
- * chunk. Caching a copy saves little, so such records are cached only when a single key is read,
- * and in a separate small cache.
+ * A record above this size is usually alone in its chunk, and the operating system already caches
+ * the chunk, so caching a copy saves little. Such records therefore go into a separate small cache,
+ * and only when they are read as a single key, not as part of a range.
  */
 const MAX_SMALL_RECORD_BYTES = 1024;
 const LARGE_RECORDS_PART = 1 / 16;
@@ -39,8 +40,8 @@ export interface RecordTotals {
 }
 
 /**
- * A record that is not in the store yet. A deletion is represented by its key alone, which the
- * index keeps in memory anyway, because one command can delete millions of keys.
+ * A record that is not in the store yet. One command can delete millions of keys, so a deletion is
+ * represented by its key alone. That costs no extra memory, because the index holds the key anyway.
  */
 type Unflushed = Buffer | KeyString;
 
@@ -183,8 +184,8 @@ export class RevisionStore implements RecordTotals {
   undo(main: number): Buffer {
     const records = toList(this.#unflushed[main - this.#unflushedFrom]);
     const record = toRecord(records.pop()!, main);
-    // If the revision had only one record, pop() has changed only a temporary list, and this line
-    // removes the record.
+    // If the revision had only one record, toList() has wrapped it in a temporary list, so pop()
+    // has not changed #unflushed. This line then removes the record from #unflushed.
     if (records.length === 0) this.#unflushed.length = main - this.#unflushedFrom;
     const bytes = storedBytes(record);
     this.#untakenBytes -= bytes;
@@ -202,8 +203,8 @@ export class RevisionStore implements RecordTotals {
    */
   read(main: number, sub: number, isScan = false): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);
-    // Add a record to the cache only if it had to be read from the store. The other records of its
-    // chunk are not added with it. Each of them is added when a later read has to load it.
+    // Only a record for which a chunk must be loaded from the store is added to the cache. Records
+    // that are found in the most recently loaded chunk are returned without being cached.
     const known = this.#cached(main, sub) ?? this.chunks.findInLast(main, sub);
     if (known) return known;
     const record = this.#load(main, sub);
@@ -212,8 +213,9 @@ export class RevisionStore implements RecordTotals {
   }
 
   /**
-   * Like read(), but does not add to the cache, because computing a hash or reading the history for
-   * a watch would evict everything in it. The caller may keep the result.
+   * Like read(), but does not add the record to the cache. It is meant for computing a hash and for
+   * reading the history for a watch, which would otherwise evict everything from the cache. The
+   * caller may keep the result.
    */
   readOnce(main: number, sub: number): Buffer {
     if (main >= this.#unflushedFrom) return this.#readUnflushed(main, sub);

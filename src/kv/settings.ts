@@ -5,8 +5,9 @@ export interface ClusterSettings {
   /** How many members should vote. 0 until all voters have published their `--voters`. */
   readonly voters: number;
   /**
-   * The latest `--voters` value that all members agreed on. `voters` follows the option only when
-   * the members agree on a value that differs from this one.
+   * The latest `--voters` value that all members agreed on. `voters` is set from the option only
+   * when the members agree on a new value, so an unchanged option does not undo a `setVoterCount`
+   * command.
    */
   readonly agreedVotersOption: number;
 }

@@ -172,8 +172,8 @@ export class KvStateMachine {
   }
 
   /**
-   * Bytes of unflushed changes in the tables that can be large. The caller limits them with
-   * flush().
+   * The size of the unflushed changes, counting only the tables that can be large. The caller must
+   * call flush() to keep this size bounded.
    */
   get pendingBytes(): number {
     const { records, leases } = this.#mvcc;
@@ -191,7 +191,7 @@ export class KvStateMachine {
     return this.#mvcc.records.storedBytes(from, to);
   }
 
-  /** See Mvcc. */
+  /** See `Mvcc.memoryBytes`. */
   get memoryBytes(): number {
     return this.#mvcc.memoryBytes;
   }

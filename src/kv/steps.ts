@@ -31,8 +31,9 @@ export class StepBudget {
   /**
    * Begins the next step.
    *
-   * @param slice ends the step early. Reading one value can take milliseconds on a slow disk, or
-   *   while V8 does some garbage collection work for each new buffer
+   * @param slice ends the step early when its time is up. Limits on keys and bytes are not enough,
+   *   because reading one value can take milliseconds on a slow disk, or while V8 does some garbage
+   *   collection work for each new buffer
    */
   renew(maxKeys: number, slice = ENDLESS, maxBytes = STEP_BYTES): void {
     this.#slice = slice;
@@ -57,8 +58,8 @@ const MAX_SORTED_AT_ONCE = 4096;
 const MOVES_PER_KEY = 16;
 
 /**
- * A stable merge sort, which may reorder `items`. Sorting a million keys in one piece takes as long
- * as an election timeout.
+ * A stable merge sort that runs in steps, because sorting a million keys at once would block the
+ * event loop for as long as an election timeout. It may reorder `items`.
  */
 export function* sortInSteps<T>(
   items: T[],

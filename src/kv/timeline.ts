@@ -25,8 +25,8 @@ const EPOCH_MS = 1_735_689_600_000;
  */
 const LONG_REVISION = 10 ** 14;
 /**
- * How much a new timeline raises the revision if the revision is already higher than the one
- * derived from the clock.
+ * How much a new timeline adds to the revision if the clock cannot raise it, because the revision
+ * is already higher than the one derived from the clock.
  */
 const FALLBACK_RAISE = 1_000_000_000;
 
@@ -38,15 +38,15 @@ export interface TimelineRecord {
   /** See StateRecord in proto/store.proto. */
   readonly ancestorAuthVersions: readonly number[];
   /**
-   * The timelines of the backups that the cluster has restored, and of the backups that it passed
-   * over when it chose them. They are not `ancestors`, because their members may still be running
-   * with newer data and must not give those data up.
+   * The timelines of the backups that the cluster has restored, and of the other backups that it
+   * considered for a restore but did not choose. These timelines are not listed in `ancestors`,
+   * because their members may still be running with newer data, which they must not discard.
    */
   readonly restoredFrom: readonly bigint[];
   /**
-   * The descendants of `id` that were started by restoring a backup into the running cluster,
-   * newest first. The log continues across such restores, so members still compare `id`. Backups
-   * record the newest descendant.
+   * The timelines that were begun by restoring a backup into the running cluster, newest first. The
+   * Raft log continues across such a restore, so `id` does not change, and members still identify
+   * their timeline by `id`. Only backups record the newest timeline of this list instead.
    */
   readonly restores: readonly bigint[];
 }
@@ -75,8 +75,8 @@ export function timelineFields(timeline: TimelineRecord) {
 }
 
 /**
- * Returns the timeline that backups record, followed by the earlier timelines, parent first. Each
- * appears once.
+ * Returns the ID of the timeline that new backups record, followed by the IDs of the earlier
+ * timelines, starting with its parent. Each ID appears once.
  */
 export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigint[] {
   const { restores, id, ancestors, restoredFrom } = timeline;
@@ -87,7 +87,7 @@ export function timelineChain(timeline: TimelineRecord, clusterId: bigint): bigi
 export type TimelineCause =
   /** `authVersion` is the version of the users and roles that was used to authorize the repair. */
   | { readonly kind: 'repair'; readonly id: bigint; readonly authVersion: number }
-  /** A new cluster is created from a backup. Its members agree on the ID later. */
+  /** A new cluster is created from a backup. Its members agree on the timeline's ID later. */
   | { readonly kind: 'restore'; readonly origin: bigint; readonly from: readonly bigint[] }
   | { readonly kind: 'liveRestore'; readonly id: bigint; readonly from: bigint };
 

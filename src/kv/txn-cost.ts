@@ -41,14 +41,15 @@ const MAX_TXN_BYTES = 512 * 1024 * 1024;
 export type Write = PutRequest | DeleteRangeRequest | TxnRequest;
 
 /**
- * How many keys are measured to estimate the size of one transaction, and the minimum number that
- * is measured for each of its ranges.
+ * To estimate how many bytes a transaction reads, the sizes of at most MEASURED_KEYS keys are
+ * looked up. Each range may still look up MEASURED_KEYS_OF_RANGE keys after that allowance is used
+ * up.
  */
 const MEASURED_KEYS = 10_000;
 const MEASURED_KEYS_OF_RANGE = 16;
 /**
- * A range is left out of the size estimate if it cannot read more than this many bytes. An example
- * is the read of the first key in a lock's queue.
+ * If a range cannot read more than this many bytes, the estimate uses its upper bound instead of
+ * looking up the sizes of its keys. An example is the read of the first key in a lock's queue.
  */
 const UNMEASURED_BYTES = 16 * 1024;
 
@@ -78,9 +79,9 @@ export function costOfWrite(index: KeyIndex, write: Write, records: RecordTotals
   const cost = new TxnCost(index, txn, true);
   const { copiedBytes, refusal } = cost;
   // Each client that waits for a busy lock visits all keys that were deleted from the lock's queue
-  // since the last compaction. That cost must not limit the number of waiting clients, so subtract
-  // the deleted keys of the range that has the most. They count only if the transaction visits them
-  // again.
+  // since the last compaction. That cost must not limit the number of waiting clients, so one pass
+  // over deleted keys is free: subtract those of the range that has the most deleted keys. If the
+  // transaction visits the same keys a second time, that visit still counts.
   const visitedKeys = Math.max(0, cost.visitedKeys - cost.mostDeletedKeys);
   const readBytes = Math.min(new ValueReads(index, records).of(txn), MAX_TXN_BYTES);
   return { copiedBytes, visitedKeys, readBytes, refusal };
@@ -237,8 +238,9 @@ class ValueReads {
   }
 
   /**
-   * If a range has too many keys to measure, it is assumed to hold all values of the store. If the
-   * range has a limit, each of its values is assumed to be as large as the largest one measured.
+   * Estimates the bytes that one range reads. If the range has too many keys to measure, it is
+   * assumed to hold all values of the store. If it has a limit, each of its values is assumed to be
+   * as large as the largest one measured.
    */
   #bytesIn({ key, rangeEnd }: KeyRange, revision = Infinity, maxValues = Infinity): number {
     if (rangeEnd === '') return recordBytes(this.index, key, revision);
@@ -271,7 +273,8 @@ function costlierBranch(
 
 /**
  * Returns the number of existing keys after which a range stops scanning. A range at an older
- * revision never stops early, because the index counts keys only at the current revision.
+ * revision never stops early. It must visit all its keys to report their count, because the index
+ * can count keys only at the current revision.
  */
 function maxVisitedKeys(range: RangeRequest): number {
   if (range.revision > 0) return Infinity;

@@ -2,8 +2,8 @@ const BLOCK_BYTES = 64 * 1024;
 
 /**
  * Allocates buffers that outlive their request and are released roughly in the order of their
- * creation. In Node's shared pool, each of them would retain the memory of unrelated requests and
- * responses.
+ * creation. If they came from Node's shared pool, each would keep a whole block of that pool in
+ * memory, including the parts that unrelated requests and responses have used.
  */
 export class BufferPool {
   #block = Buffer.alloc(0);

@@ -14,7 +14,7 @@ export interface Clock {
   /** Runs `task` once, after everything that is already due in this turn of the event loop. */
   defer(task: () => void): void;
   /**
-   * The total time for which the event loop has been busy. Simulated clocks do not have it.
+   * The total time for which the event loop has been busy. Simulated clocks lack this method.
    *
    * @internal
    */
@@ -105,7 +105,8 @@ const DRIFT_MS = 50;
 /**
  * The monotonic clock of the machine, including the time during which the machine was suspended,
  * like Linux's CLOCK_BOOTTIME. Use it in code that relies on timeouts on other machines, such as
- * the TTL of a lease. Sleeps do not count suspended time, so a suspension makes them last longer.
+ * the TTL of a lease. Only now() counts suspended time. sleep() does not, so a suspension makes a
+ * sleep last longer.
  */
 export class BootClock extends SystemClock {
   #wallAheadMs = Date.now() - super.now();

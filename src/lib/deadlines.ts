@@ -31,7 +31,7 @@ export class Deadlines<T extends Bounded = Bounded> {
     return [...this.#pending.values()];
   }
 
-  /** Returns the ID for delete(), which is never 0. */
+  /** Starts to watch the operation's deadline. Returns an ID for delete(). The ID is never 0. */
   add(one: T): number {
     const id = ++this.#lastId;
     this.#pending.set(id, one);

@@ -16,7 +16,10 @@ export interface CallMessage {
 
 /** The message of the channels `raftkv:lock:acquired` and `raftkv:lock:ended`. */
 export interface LockMessage {
-  /** `term` is leadership acquired with `lead`. `claim` is a claim made by `once` or by a job. */
+  /**
+   * What was acquired: a lock, a `term` of leadership acquired with `lead`, or a `claim` made by
+   * `once` or by a job.
+   */
   readonly kind: 'lock' | 'term' | 'claim';
   /** The name, with the prefix of the namespace. */
   readonly name: string;

@@ -32,9 +32,9 @@ export const DISCOVERY_TIMEOUT_MS = 10_000;
 /** Disk space to keep free for the log and for compactions. See member/space/disk-space.ts. */
 export const MIN_FREE_BYTES = 128 * 1024 * 1024;
 /**
- * A member stops when less than this fraction of the reserved disk space is free, unless the
- * cluster needs the member for a majority. This fraction is still enough for most LevelDB
- * compactions.
+ * A member stops when its free disk space falls below this fraction of the space that it tries to
+ * keep free, unless the cluster needs the member for a majority. The remaining space is still
+ * enough for most LevelDB compactions.
  */
 export const STOP_PART = 0.5;
 /**
@@ -46,9 +46,9 @@ export const MIN_FREE_BYTES_TO_START = STOP_PART * MIN_FREE_BYTES;
 /** The highest value of --max-request-bytes. */
 export const MOST_REQUEST_BYTES = 60 * 1024 * 1024;
 /**
- * The largest message between members. A batch of entries may end with a request of the maximum
- * size. The limit does not depend on --max-request-bytes, so that a member accepts what other
- * members have accepted under a different setting.
+ * The size limit for a message between members. It leaves room for a batch of entries that ends
+ * with a request of the maximum size. The limit does not depend on --max-request-bytes, so that a
+ * member can receive entries that other members have accepted under a higher setting.
  */
 export const MAX_MESSAGE_BYTES = MOST_REQUEST_BYTES + 4 * 1024 * 1024;
 
@@ -67,7 +67,8 @@ export const MAX_PASSWORD_BYTES = 72;
  */
 export const CACHE_BYTES = 64 * 1024 * 1024;
 /**
- * Above this many bytes of unflushed changes, a member waits for the flush. Whenever a LevelDB
- * batch doubles in size, it is copied in one turn of the event loop, which can take 1 ms per MiB.
+ * If a member has more than this many bytes of unflushed changes, it waits for the flush. The limit
+ * keeps LevelDB batches small: whenever a batch doubles in size, it is copied in one turn of the
+ * event loop, which can take 1 ms per MiB.
  */
 export const MAX_UNFLUSHED_BYTES = 16 * 1024 * 1024;

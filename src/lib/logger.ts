@@ -39,8 +39,8 @@ function hasMethods(value: unknown, names: readonly string[]): boolean {
 }
 
 /**
- * The rule for a `logger` option. Without this check, a missing method would throw later and crash
- * the process.
+ * Validates a `logger` option. Without this check, a call to a missing method would throw later and
+ * crash the process.
  */
 export const LOGGER = rule('console, a pino logger, or an object like one of them', (value) =>
   hasMethods(value, ['info', 'warn', 'error']),
@@ -101,7 +101,7 @@ interface LoggedKind {
  * `quietMs` with the number of suppressed lines.
  */
 export class LimitedLog {
-  /** Least recently written first. */
+  /** The kinds that have their own rate limit, with the least recently written one first. */
   readonly #kinds = new Map<string, LoggedKind>();
   #furtherKinds: LoggedKind | null = null;
 
@@ -162,7 +162,10 @@ export function shortText(text: string): string {
     : `${text.slice(0, MAX_CHARACTERS)}... (${text.length} characters)`;
 }
 
-/** Reports a problem that no caller waits for: Node prints it to stderr and emits 'warning'. */
+/**
+ * Reports a problem that cannot be thrown to any caller. Node.js prints it to stderr and emits a
+ * 'warning' event.
+ */
 export function emitProcessWarning(text: string, code: string): void {
   process.emitWarning(text, { type: 'RaftkvWarning', code });
 }

@@ -14,8 +14,8 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import { onAbort } from './on-abort.js';
 
 /**
- * A resolver tries only once, and `askDns` repeats queries itself. A resolver that retries would
- * discard late answers to its earlier tries.
+ * Each resolver sends a query only once, and `askDns` does the retries itself. A resolver that
+ * retried on its own would discard late answers to its earlier attempts.
  */
 const QUERY_OPTIONS = { timeout: 5_000, tries: 1 };
 /** How long a server may be silent before the next one is asked too. */
@@ -33,7 +33,7 @@ const IPV6_GRACE_MS = 250;
 const RESOLVER_LIFE_MS = 10_000;
 /** The error codes of a denial, which is an answer from DNS that there is no such record. */
 const DENIALS: readonly unknown[] = ['ENOTFOUND', 'ENODATA', 'EBADNAME'];
-/** RFC 6761, 6.3. */
+/** Matches the names that always mean this machine (RFC 6761, 6.3). */
 const LOCALHOST = /(^|\.)localhost\.?$/;
 
 /** A lookup in progress, which all callers for its name share. */
@@ -97,8 +97,9 @@ export function resolveService(name: string): Promise<readonly SrvRecord[]> {
 
 /** The names of an IP address. Rejects if it has none. */
 export function resolveAddress(address: string, signal: AbortSignal): Promise<readonly string[]> {
-  // Wrap the error so that it does not count as a denial. `reverse` reports a server failure with
-  // the code of a denial, and after a denial no other server would be asked.
+  // Wrap the error so that it does not count as a denial (see DENIALS). `reverse` uses the same
+  // error code for a server failure as for a denial, and after a denial no other server would be
+  // asked.
   const query: Query<string> = (resolver) =>
     resolver.reverse(address).catch((cause: unknown) => {
       throw new Error(`found no name for ${address}`, { cause });
@@ -242,8 +243,8 @@ async function askServer<T>(
   const pooled = takeResolver(server.startsWith('fe80:'));
   const { resolver } = pooled;
   if (!pooled.keepsServers) {
-    // Clear the server list first. Otherwise the resolver would shorten its timeout after quick
-    // answers.
+    // Clear the server list first, so that the resolver forgets how fast the server has answered.
+    // Otherwise it would shorten its timeout after quick answers.
     resolver.setServers([]);
     resolver.setServers([server]);
   }
@@ -251,7 +252,7 @@ async function askServer<T>(
   const removeListener = onAbort(cancel, () => resolver.cancel());
   try {
     const records = await query(resolver);
-    // The result is empty for an alias whose target has no such record.
+    // The result is empty if the name is an alias whose target has no record of this type.
     if (records.length === 0) throw dnsError(`${server} has no such record`, 'ENODATA');
     return records;
   } catch (thrown) {

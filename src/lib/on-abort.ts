@@ -1,6 +1,7 @@
 /**
- * The callbacks of each signal, which share one event listener. Node warns if a signal has more
- * than ten listeners, and an application may use one signal for everything.
+ * The callbacks that wait for each signal. All callbacks of a signal share one event listener,
+ * because Node warns if a signal has more than ten listeners, and an application may use one signal
+ * for everything.
  */
 const waiting = new WeakMap<AbortSignal, Set<() => void>>();
 
@@ -20,7 +21,8 @@ export function onAbort(signal: AbortSignal, listener: () => void): () => void {
   const own = () => listener();
   listeners.add(own);
   return () => {
-    // AbortSignal.any() signals stay in memory as long as they have a listener.
+    // Remove the event listener with the last callback, because a signal from AbortSignal.any()
+    // stays in memory as long as it has a listener.
     if (listeners.delete(own) && listeners.size === 0) {
       signal.removeEventListener('abort', callListeners);
     }

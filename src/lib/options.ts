@@ -1,7 +1,7 @@
 /*
- * Validates the arguments of the public API at run time. The compiler checks neither JavaScript
- * callers nor excess properties of an object in a variable, and silently ignoring an option can do
- * harm.
+ * Validates the arguments of the public API at run time. The compiler does not check JavaScript
+ * callers, and does not report unknown properties if the options are passed in a variable. Silently
+ * ignoring such an option can do harm.
  */
 import { isDate, isUint8Array } from 'node:util/types';
 

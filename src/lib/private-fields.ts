@@ -42,8 +42,8 @@ export function interceptHttpParser(
   onData: (chunk: Buffer) => void,
 ): (bytes: Buffer) => void {
   const [parse] = socket.listeners('data') as [(bytes: Buffer) => void];
-  // The parser bypasses the `data` event and reads the socket directly, until a second `data`
-  // listener is added. So add `onData` first.
+  // Add `onData` before removing the parser's listener. Until a second `data` listener is added,
+  // the parser bypasses the `data` event and reads the socket directly.
   socket.on('data', onData).off('data', parse);
   return parse;
 }
@@ -51,8 +51,8 @@ export function interceptHttpParser(
 type AddHeaderLine = (name: string, value: string, headers: object) => void;
 
 /**
- * Omits very long header names from `headers`. V8 hashes such property names by their length alone,
- * so all names of the same length would collide.
+ * A request that omits very long header names from `headers`. V8 hashes such property names by
+ * their length alone, so all names of the same length would collide.
  */
 export class RequestWithShortNames extends IncomingMessage {
   _addHeaderLine(...line: Parameters<AddHeaderLine>): void {

@@ -1,7 +1,7 @@
 /**
- * A callback for one result that can be revoked while a long queue still holds it. The callback is
- * called once, either with the result or with undefined if it is revoked first. After that, its
- * closure can be garbage collected.
+ * Wraps a callback so that it can be revoked while it still waits in a long queue. The callback is
+ * called once: with the result, or with undefined if it is revoked first. After that, its closure
+ * can be garbage collected.
  */
 export class Revocable<T> {
   #callback: ((value: T | undefined) => void) | null;

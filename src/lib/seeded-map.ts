@@ -5,7 +5,10 @@ const MASK = SEED.readInt32LE(0);
 const FIRST_FACTOR = SEED.readInt32LE(4) | 1;
 const SECOND_FACTOR = SEED.readInt32LE(8) | 1;
 
-/** A secret one-to-one mapping of 32 bits, in which each bit affects all others. */
+/**
+ * Scrambles a 32-bit integer with a secret one-to-one mapping, in which each input bit affects all
+ * output bits.
+ */
 function mix(bits: number): number {
   let mixed = bits ^ MASK;
   mixed = Math.imul(mixed ^ (mixed >>> 16), FIRST_FACTOR);
@@ -38,13 +41,15 @@ const MIN_BUCKETS = 4;
 const KEPT_BUCKETS = 128;
 
 /**
- * A hash table for untrusted integer keys of up to 64 bits, and for requests in flight. It iterates
- * in insertion order, so no behaviour depends on its seed. A Map suits neither use:
+ * A hash table with integer keys of up to 64 bits. It iterates in insertion order, so no behaviour
+ * depends on its seed. It replaces the built-in Map in two cases:
  *
- * - V8 does not seed the hash of numbers, so a client could put all keys into one bucket.
- * - A Map replaces its table after some deletions, and the old table refers to its entries and to
- *   the next table. Once one table is in the old generation, all later ones survive until a full
- *   collection, and V8 enlarges the young generation for them.
+ * - For untrusted keys. V8 does not seed the hash of numbers, so a client could put all keys of a
+ *   Map into one bucket.
+ * - For requests in flight, which are constantly added and deleted. After some deletions, a Map
+ *   replaces its internal table, and the old table still refers to its entries and to the next
+ *   table. So once one table is in the garbage collector's old generation, all later tables survive
+ *   until a full collection, and V8 enlarges the young generation for them.
  */
 export class SeededMap<K extends number | bigint, V extends NonNullable<unknown> | null> {
   #buckets = new Array<Entry<K, V> | undefined>(MIN_BUCKETS);
@@ -215,9 +220,9 @@ export class StringMap<V> {
 }
 
 /**
- * A Set for untrusted strings of any length. Each lease has one, usually with a single key, and a
- * hash table would take over a third of the lease's memory. The table is therefore created only
- * when a second key is added.
+ * A Set for untrusted strings of any length. Each lease has such a set, usually with a single key,
+ * and a hash table would account for more than a third of the lease's memory. The table is
+ * therefore created only when a second key is added.
  */
 export class StringSet {
   #keys: Map<string | bigint, string> | string | null = null;

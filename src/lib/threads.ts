@@ -5,9 +5,9 @@ const PRELOAD =
   /(?<!\S)(-r|--require|--import|--(experimental[-_])?loader)(=|\s+)("(\\.|[^"\\])*"|[^\s"])+/g;
 
 /**
- * Starts a thread without the modules that the process has preloaded, because they would run again
- * and, for example, open their port a second time. Only Yarn's modules are kept, because they
- * resolve its packages.
+ * Starts a thread without the modules that the process has preloaded. Such modules would run again
+ * in the thread and, for example, open their port a second time. Only the modules of Yarn
+ * Plug'n'Play are kept, because the thread needs them to resolve packages.
  */
 export function startThread(
   path: string,
@@ -15,7 +15,8 @@ export function startThread(
 ): Worker {
   const { NODE_OPTIONS: given = '' } = process.env;
   const NODE_OPTIONS = given.replace(PRELOAD, (option) => (option.includes('.pnp.') ? option : ''));
-  // Under `node --watch`, the thread would otherwise send a message for each module that it loads.
+  // Clear WATCH_REPORT_DEPENDENCIES. Under `node --watch`, that variable makes the thread send a
+  // message for each module that it loads.
   const env = { ...process.env, NODE_OPTIONS, WATCH_REPORT_DEPENDENCIES: '' };
   // Pass no `execArgv`, because some arguments of the process, such as --input-type, would prevent
   // the thread from starting.

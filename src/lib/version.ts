@@ -15,7 +15,7 @@ function isBelow(one: string, other: string): boolean {
   return (differences.find((difference) => difference !== 0) ?? 0) < 0;
 }
 
-/** `3.7` for `3.7.0`. */
+/** Removes the patch number from a version: `3.7.0` becomes `3.7`. */
 export function withoutPatch(version: string): string {
   return version.replace(/\.\d+$/, '');
 }

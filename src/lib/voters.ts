@@ -1,4 +1,4 @@
-/* Arithmetic on voters that the server and the command line share. */
+/* Calculations about voters and majorities, used by both the server and the command line. */
 
 const MAX_VOTERS = 9;
 
@@ -50,8 +50,8 @@ export interface Location {
 
 /**
  * The host of the first peer URL. It identifies the machine better than the operating system's host
- * name: containers that publish their ports on one machine share it, and it is known even for a
- * member that has never started.
+ * name does: containers that publish their ports on one machine have the same host in their URLs,
+ * and the URL is known even for a member that has never started.
  */
 export function hostOf({ peerURLs: [url = ''] }: Location): string {
   return /^https?:\/\/(.+):\d+/i.exec(url)?.[1] ?? 'localhost';

@@ -12,8 +12,8 @@ import type { MemberMarker } from '../storage/member-store.js';
 import type { MemberAnswer, SurveyAnswer } from './survey.js';
 
 /*
- * What the rules receive, and what they return. The rules are pure functions, which read no clock,
- * disk or network.
+ * The input and result types of the rules in joining-rules.ts, static-rules.ts and member-rules.ts.
+ * The rules are pure functions, which read no clock, disk or network.
  */
 
 /** `--join`: the replicas agree on the first members, and the cluster admits later ones. */
@@ -26,21 +26,27 @@ export interface StaticPolicy {
   readonly kind: 'static';
   readonly state: 'new' | 'existing';
   /**
-   * The parsed `--initial-cluster`, or the error in it. Only a process without data reports the
-   * error.
+   * The parsed value of `--initial-cluster`, or an error if the value is invalid. Only a process
+   * without data reports the error.
    */
   readonly bootstrap: Bootstrap | ConfigError;
 }
 
 export type Policy = SelfManagedPolicy | StaticPolicy;
 
-/** What a process needs to start its member. The lists are empty if the member has data. */
+/**
+ * What a process needs to start its member. `initialMembers` and `joinedMembers` are empty if the
+ * member already has data.
+ */
 export type NewIdentity = Pick<
   MemberOptions,
   'memberId' | 'clusterId' | 'initialMembers' | 'firstRevision'
 > & { readonly joinedMembers: readonly MemberRecord[] };
 
-/** A process without data, and what it remembers of earlier surveys. */
+/**
+ * The state of a process without data, including what it remembers of earlier surveys. In a survey,
+ * a process asks all other processes to describe themselves (survey.ts).
+ */
 export interface JoiningState {
   /** What this process answers to surveys, including its backups. */
   readonly own: Replica;
@@ -81,7 +87,10 @@ export type JoiningDecision =
       readonly memberId: bigint;
       readonly members: readonly MemberRecord[];
     }
-  /** Start as one of the first members. The process chooses the values that are missing. */
+  /**
+   * Start as one of the first members. If `clusterId` or `firstRevision` is absent, the process
+   * chooses the value.
+   */
   | {
       readonly kind: 'bootstrap';
       readonly members: readonly MemberRecord[];
@@ -114,9 +123,9 @@ export interface MemberState {
   /** How long the member has been running, in election timeouts. */
   readonly runningTimeouts: number;
   /**
-   * The peers whose URLs in the member list this member does not use yet. A replica that starts at
-   * a new address may be a copy that is meant for another cluster, so it waits until its own
-   * discovery has found the cluster.
+   * The peers that this member does not yet call at their URLs in the member list. A replica that
+   * starts at a new address may run on a copy of a member's data that is meant for another cluster.
+   * So it does not use the listed URLs until its own discovery has found the cluster.
    */
   readonly unconfirmedPeers: readonly bigint[];
 }
@@ -147,7 +156,10 @@ export interface Stay {
   readonly otherLeader: SurveyAnswer | undefined;
 }
 
-/** A replica whose member cannot start, because its data are damaged or superseded. */
+/**
+ * A replica whose member cannot start, because its data are damaged or superseded. Data are
+ * superseded if the cluster knows a later incarnation of the member.
+ */
 export interface UnusableState {
   /** Null if the member id cannot be read either. */
   readonly marker: MemberMarker | null;
@@ -162,8 +174,8 @@ export type UnusableDecision =
   | { readonly kind: 'setAside' | 'fail' };
 
 /**
- * Ends a member that gives up its cluster because the voters are gone. The member has nothing to
- * lose, so its data are deleted.
+ * The reason with which a member stops when it gives up its cluster, because the cluster's voters
+ * are gone. The member has nothing to lose, so its data are deleted.
  */
 export class AbandonedClusterError extends MemberError {}
 

@@ -13,7 +13,10 @@ import type { Caller, Handshake, HandshakeAnswer } from '../transport/handshake.
 /** Callers that are not members can trigger at most one survey in this interval. */
 const ASK_INTERVAL_MS = 1_000;
 
-/* Callers act on the exact texts of these two refusals, and of REMOVED_TEXT. */
+/*
+ * Do not change the texts of these two refusals, or REMOVED_TEXT. A refused member compares the
+ * exact text to decide how to react.
+ */
 const REPLACED = 'the cluster was repaired without the member that calls';
 const FORGOTTEN = 'the leader has lost the entry that added the member that calls';
 
@@ -72,7 +75,8 @@ export class MemberHandshake implements Handshake {
     const isCopy = isOtherProcess && (await caller.isRunning(published.id));
     const introduction = this.introduce(fromId, isForEntries);
     if (!isCopy) return { introduction, refusal: this.#compareIncarnations(theirs) ?? undefined };
-    // Report the caller's incarnation number with the id of the running process. The caller
+    // The caller runs on a copy of a running member's data. As the latest known incarnation, report
+    // the caller's own incarnation number, but with the id of the running process. The caller
     // concludes from the different id that it is a copy, and stops.
     return {
       introduction: { ...introduction, knownIncarnation: { ...incarnation, id: published.id } },
@@ -95,13 +99,14 @@ export class MemberHandshake implements Handshake {
     return this.parts.isRemoved(peer) ? REMOVED_TEXT : null;
   }
 
-  /** The reason why an introduction is not meant for this member, or null if it is. */
+  /** Returns the reason to refuse an introduction that is not meant for this member, or null. */
   #findMismatch(theirs: Introduction): CallStatus | null {
     const { memberId, identity } = this.parts;
     const { fromId, toId } = theirs;
     const mismatch = (message: string) => ({ code: Status.FAILED_PRECONDITION, message });
     if (relate(identity, theirs) === 'predecessor') return mismatch(REPLACED);
-    // etcd's text. Its tools show it when a member is started with another cluster's addresses.
+    // Use the same text as etcd, whose tools show it when a member is started with another
+    // cluster's addresses.
     if (theirs.clusterId !== identity.clusterId) return mismatch('cluster ID mismatch');
     if (!isSameCluster(identity, theirs)) return mismatch(OTHER_TIMELINE);
     if (!theirs.skipsVersion1) {
@@ -116,7 +121,7 @@ export class MemberHandshake implements Handshake {
     return fromId === memberId ? mismatch(`both ends claim to be member ${own}`) : null;
   }
 
-  /** The reason why a caller is not the member that it claims to be, or null if it is. */
+  /** Checks that a caller is the member that it claims to be. Returns the problem, or null. */
   async #checkMembership(theirs: Introduction, caller: Caller): Promise<string | null> {
     const { identity, isRemoved, peers, askForMembers, clock } = this.parts;
     const { fromId } = theirs;

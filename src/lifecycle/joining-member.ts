@@ -34,8 +34,8 @@ import {
 /** The delay between two surveys while a process waits. */
 export const SURVEY_BACKOFF: Backoff = { firstMs: 50, maxMs: 500 };
 /**
- * The time limit of a wait with `isLimited`. The start does not fail at once, because the peers may
- * be busy, or may not have applied the addition of this member yet.
+ * The time limit of a wait that has `isLimited` set. The process waits this long instead of failing
+ * at once, because the peers may be busy, or may not have applied the addition of this member yet.
  */
 const JOIN_TIMEOUT_MS = 2_000;
 const MAX_RECENT_ANSWERS = 64;
@@ -45,7 +45,7 @@ const MAX_DESCRIBE_TIMEOUT_MS = 8_000;
 interface JoiningMemberParts extends Environment {
   readonly peerURLs: readonly string[];
   readonly disk: Pick<Disk, 'readFile' | 'writeFile'>;
-  /** Further addresses to ask. */
+  /** The URLs of the previous member's peers. Surveys ask them as well as discovered addresses. */
   readonly formerPeerUrls: readonly string[];
   /** Null if the process has no backup location, or must start empty. */
   readonly restorer: Restorer | null;
@@ -56,14 +56,15 @@ interface JoiningMemberParts extends Environment {
 }
 
 /**
- * A process without data. It surveys the others and carries out what joining-rules.ts or
- * static-rules.ts decide, until it has a cluster.
+ * A process without data. Until it has a cluster, it surveys the other processes and carries out
+ * what joining-rules.ts or static-rules.ts decide.
  *
- * Invariant: under one id, a replica agrees to only one proposal and one bootstrapper (the replica
- * that creates the cluster). A replica that agrees to a different proposal or bootstrapper draws a
- * new id, so a bootstrapper that is slow, or returns after a crash, cannot count on that replica
- * any more. A bootstrapper is never a majority by itself, unless the cluster is configured to have
- * a single voter.
+ * Invariant: as long as a replica keeps its id, it agrees to only one proposal (the list of
+ * replicas for a new cluster) and one bootstrapper (the replica that creates the cluster). A
+ * replica that agrees to a different proposal or bootstrapper chooses a new random id. So a
+ * bootstrapper that is slow, or returns after a crash, cannot count that replica as a member any
+ * more. A bootstrapper is never a majority by itself, unless the cluster is configured to have a
+ * single voter.
  */
 export class JoiningMember {
   #id: bigint;
@@ -101,7 +102,10 @@ export class JoiningMember {
     };
   }
 
-  /** @throws MemberError or ConfigError if the process can never start, or the signal's reason */
+  /**
+   * @throws MemberError or ConfigError if the process can never start, or the signal's reason if
+   *   the start is cancelled
+   */
   async run(): Promise<NewIdentity> {
     const { clock, network, onWait, formerPeerUrls, signal } = this.parts;
     const discovery = network.discovery(signal);
@@ -115,8 +119,8 @@ export class JoiningMember {
       if (hasAnswers(found) && (await network.hasNewAddress())) throw new AddressChangedError();
       // Keep asking each replica for as long as it answers, even if discovery no longer shows it.
       known = found.answers.map(({ url }) => url);
-      // A bootstrap needs all answers anyway, so raise the timeout instead of repeating calls that
-      // time out.
+      // If the survey ran into its timeout and found no cluster, double the timeout. A bootstrap
+      // needs the answers of all replicas, so repeating calls that time out would not help.
       const needsTime = clock.now() - askedAt >= timeoutMs && !found.answers.some(hasCluster);
       timeoutMs = needsTime
         ? Math.min(2 * timeoutMs, MAX_DESCRIBE_TIMEOUT_MS)
@@ -147,7 +151,8 @@ export class JoiningMember {
       await restorer?.refresh();
     } else if (policy().kind === 'selfManaged') {
       const isListed = established.some(({ members }) => members.some(({ id }) => id === this.#id));
-      // Draw a new id, so that a bootstrap that this replica agreed to can no longer count on it.
+      // A cluster already exists without this replica. If this replica has agreed to a bootstrap,
+      // withdraw the agreement by choosing a new id.
       if (!isListed && this.#promised.length > 0) this.#promise([], undefined);
       if (id !== formatId(seen.clusterId)) await recordSeenCluster(disk, seen.clusterId);
     }

@@ -99,12 +99,13 @@ function leadsOutdatedCluster({ id, leaderId, cluster }: MemberAnswer): boolean 
 
 function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): string {
   const { cluster } = first;
-  // A member that has a leader but does not name it in its answer runs with --initial-cluster.
+  // If a member has a leader but does not name the leader in its answer, that member was started
+  // with --initial-cluster instead of --join.
   const unmanaged = members.find((one) => !one.cluster.isLeaderless);
   if (unmanaged) {
     return `${unmanaged.url} does not run with --join; restart the members with --join`;
   }
-  // A member that has no log yet reports only its member list.
+  // A member that has no log yet reports no Raft configuration, so use its member list instead.
   const listedVoters = cluster.members.filter(({ isLearner }) => !isLearner).map(({ id }) => id);
   const configuration = first.configuration?.voters.length
     ? configurationFrom(first.configuration)
@@ -125,7 +126,10 @@ function whyLeaderless(first: MemberAnswer, members: readonly MemberAnswer[]): s
   );
 }
 
-/** The reason why the replicas must not create a cluster although none of them has one, or null. */
+/**
+ * Called when no replica has a cluster. Returns the reason why the replicas still must not create
+ * one, or null if they may.
+ */
 function obstacleToBootstrap(
   { own, recent, seenCluster }: JoiningState,
   { answers, withOwnId, gaps }: Survey,
@@ -222,7 +226,10 @@ function bootstrap(
   return { kind: 'restore', members, choice: beginning };
 }
 
-/** The voters that a leader would choose, so that no vote has to move after the bootstrap. */
+/**
+ * Chooses the same voters as a leader would, so that the leader need not promote or demote any
+ * member after the bootstrap.
+ */
 function firstVoters(
   own: Replica,
   others: readonly SurveyAnswer[],

@@ -46,7 +46,7 @@ const REPAIR_CANCELLED =
 
 export interface Failure {
   readonly error: unknown;
-  /** `empty` is a running member that has not received its first snapshot yet. */
+  /** How far the member had got. `empty` means running, but still without its first snapshot. */
   readonly member: 'starting' | 'running' | 'empty';
   readonly isStatic: boolean;
   readonly hasWalDir: boolean;
@@ -60,8 +60,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   // A member of a static cluster cannot join by itself.
   if (isStatic) return failed;
 
-  // With --wal-dir, a missing log does not count as lost, because its disk is probably just not
-  // mounted.
+  // With --wal-dir, a missing log does not count as lost, because the disk with that directory is
+  // probably just not mounted.
   const isLogLost = error instanceof LogElsewhereError && !hasWalDir;
   if (isDamage(error) || isLogLost) {
     return member === 'starting' ? { name: 'unusable', error } : failed;
@@ -69,8 +69,8 @@ export function stateAfter({ error, member, isStatic, hasWalDir }: Failure): Sta
   if (!(error instanceof MemberError)) return failed;
   const emptying = (isKept: boolean) => ({ name: 'emptying', reason: error, isKept }) as const;
   if (error instanceof AbandonedClusterError) return emptying(false);
-  // Discard the databases of an empty member instead of setting them aside, where they would
-  // replace the data that were set aside earlier.
+  // Discard the databases of an empty member instead of setting them aside. Setting them aside
+  // would overwrite the data that were set aside earlier.
   const isEmpty = member === 'empty';
   if (isSupersededError(error)) return isEmpty ? emptying(false) : { name: 'unusable', error };
   const hasEnded = error.code === 'MEMBER_REMOVED' || error.code === 'MEMBER_REPLACED';
@@ -100,8 +100,9 @@ export class Lifecycle<Served> {
    */
   #formerPeerUrls: readonly string[] = [];
   /**
-   * The latest member. The next start clears it just before it carries out any requested repair, so
-   * that `stop` can tell whether it has cancelled an accepted repair.
+   * The latest member. The next start sets this field to null just before it carries out any
+   * requested repair. So if `stop` finds a member here that has accepted a repair, it knows that it
+   * has cancelled that repair.
    */
   #member: Member | null = null;
 
@@ -202,8 +203,9 @@ export class Lifecycle<Served> {
       },
     });
     try {
-      // Do not open the ports yet for a static member that restores nothing. It usually starts at
-      // once, and clients would find a port without gRPC.
+      // For a static member that restores nothing, do not open the ports yet. Such a member usually
+      // starts at once, and clients that connected earlier would find a port that does not serve
+      // gRPC.
       if (policy().kind === 'selfManaged' || restorer) await openPeerPort();
       return await joining.run();
     } finally {
@@ -267,8 +269,8 @@ export class Lifecycle<Served> {
     const next = this.#stateAfter(error, isEmpty ? 'empty' : 'running');
     // Report the failure without closing anything first, because closing can hang on a failed disk.
     if (next.name === 'failed') return onFailure(asError(error));
-    // Do not start another member if the process is stopping. A member that leaves its cluster on
-    // stop gets here when its removal is applied.
+    // Do not start another member if the process is stopping. This case occurs with `leavesOnStop`,
+    // where the member ends as soon as its removal is applied.
     if (signal.aborted) return;
     // Forget the peers if the data were superseded. This replica may be a copy, which must not join
     // the cluster of the original unless its own discovery finds that cluster.

@@ -37,7 +37,7 @@ import {
  */
 export function decideForMember(state: MemberState, all: Survey, policy: Policy): MemberDecision {
   const { own, unconfirmedPeers } = state;
-  // A member that may be a copy trusts only what its own discovery shows.
+  // If this member may be a copy, use only the answers from addresses that its discovery shows.
   const found = unconfirmedPeers.length > 0 ? { ...all, answers: all.discovered } : all;
   const members = found.answers.filter(hasCluster);
   const peers = peersIn(state, members);
@@ -70,9 +70,9 @@ export function decideForMember(state: MemberState, all: Survey, policy: Policy)
   return {
     kind: 'stay',
     peers: peers.map(({ id, peerURLs }) => ({ id, peerURLs })),
-    // Only a peer that was listed at the start, and still runs at its listed address, confirms the
-    // cluster. A peer that has moved may be a copy too, and a peer that was added later may have
-    // joined a cluster of copies.
+    // The cluster is confirmed only by a peer that was in the member list when this member started,
+    // and that still runs at its listed address. A peer that has moved may be a copy too, and a
+    // peer that was added later may have joined a cluster of copies.
     isConfirmed: peers.some(
       (peer) => unconfirmedPeers.includes(peer.id) && !hasMoved(peer, peer.cluster.members),
     ),
@@ -126,9 +126,9 @@ function whyReplaced(state: MemberState, repairs: MemberAnswer[], peers: MemberA
 }
 
 /**
- * Returns a reason to leave if `other`, which has a leader, runs with the same member ID. This
- * process stays only if it has a leader too, and even then it leaves if `other` runs at the listed
- * URL and this process does not.
+ * Decides whether this process must leave because `other` runs with the same member ID and has a
+ * leader. This process leaves if it has no leader itself. It also leaves if `other` runs at the URL
+ * in the member list and this process does not.
  */
 function whyCopy({ own }: MemberState, other: MemberAnswer) {
   const { members } = own.cluster;
@@ -155,8 +155,9 @@ function whyRemoved({ own }: MemberState, members: MemberAnswer[]) {
 }
 
 /**
- * A temporary directory may be left over from a cluster that has ended. The member leaves if its
- * cluster has had no leader since the member started, and a newer cluster has a leader.
+ * Returns a reason to leave if the member's temporary directory is left over from a cluster that
+ * has ended. This is assumed if the member has had no leader since it started, and a newer cluster
+ * has a leader.
  *
  * Having a leader does not prove that the other cluster is newer, because a left-over cluster with
  * a single voter elects a leader at once. So the revisions are compared: without `dataDir`, a
@@ -180,9 +181,9 @@ function whyLeftOver(
 }
 
 /**
- * A member that has nothing to lose gives up a cluster whose voters are gone, as after a crash in
- * the middle of a bootstrap. The member does so only once its replica could join or bootstrap
- * another cluster.
+ * Returns a reason to leave if the member has no data to lose and the voters of its cluster are
+ * gone, for example after a crash in the middle of a bootstrap. The member leaves only once its
+ * replica could join or bootstrap another cluster.
  */
 function whyAbandoned(
   state: MemberState,
@@ -210,7 +211,8 @@ function hasLostMajority({ own }: MemberState, { answers }: Survey): boolean {
   if (present.some(hasLeader)) return false;
   const voters = own.cluster.members.filter(({ isLearner }) => !isLearner);
   const presentVoters = voters.filter(({ id }) => present.some((one) => one.id === id));
-  // After a restore, only the member that performed the restore has the data at first.
+  // The cluster also cannot elect a leader if none of these members has data. This can happen after
+  // a restore, because at first only the member that performed the restore has the data.
   return !present.some(hasData) || presentVoters.length < majoritySize(voters.length);
 }
 
@@ -218,13 +220,13 @@ function hasData({ cluster, firstRevision }: Replica): boolean {
   return cluster !== undefined && (cluster.timeline?.isOpen !== true || firstRevision !== 0);
 }
 
-/** Detects a split brain, which is another cluster that has committed entries. */
+/** Detects a split brain: finds a member of another cluster that has committed entries. */
 function findSecondCluster({ own }: MemberState, { discovered, withOwnId }: Survey) {
   return (
     [...discovered, ...withOwnId]
       .filter(hasCluster)
-      // Ignore leaderless members of the cluster that a repair has replaced with this one, because
-      // they need a moment to notice the repair.
+      // If this cluster was created by a repair, ignore leaderless members of the old cluster,
+      // because they need a moment to notice the repair.
       .filter((other) => hasLeader(other) || relate(own.cluster, other.cluster) !== 'predecessor')
       .find(({ cluster }) => isEstablished(cluster) && !isSameCluster(own.cluster, cluster))
   );
@@ -260,7 +262,8 @@ export function decideForUnusableData(
   if (members.some(({ id, leaderId }) => id === leaderId)) return { kind: 'setAside' };
 
   const isDamaged = !isSupersededError(error);
-  // Allow one gap, because this replica answers no surveys now, not even its own.
+  // Allow one address without an answer (a gap). That address may be this replica's own, because
+  // this replica answers no surveys while its data are unusable.
   const isAlone = answers.length === 0 && gaps.length <= 1;
   const wantsOneVoter = policy.kind === 'selfManaged' && policy.voters === 1;
   if (isDamaged && isAlone && wantsOneVoter) return { kind: 'fail' };

@@ -76,7 +76,7 @@ export class MemberMonitor {
     });
   }
 
-  /** Called with the peers in the member list at the start, and after each change. */
+  /** Called at the start and after each change of the member list, with the peers in that list. */
   setListed(peers = this.addresses.listed): void {
     const { addresses } = this;
     // When a member was added, survey again soon to check that discovery shows it.
@@ -132,9 +132,9 @@ export class MemberMonitor {
   // Surveys
 
   /**
-   * Call this before the member starts. A sole voter becomes the leader without any peer. Without
-   * this check, one that starts from copied data or from old temporary files would accept writes
-   * until its first survey.
+   * Call this before the member starts. A sole voter becomes the leader without contacting any
+   * peer. If it has started from copied data or from old temporary files, it would accept writes
+   * until its first survey. This check prevents that.
    *
    * @throws the reason why the member must not start
    */
@@ -235,8 +235,8 @@ export class MemberMonitor {
     const { member } = this;
     const { auth, consensus, identity, electionTimeoutMs } = member;
     const { lastIndex } = consensus.log;
-    // Only an automatic restore counts, because it can be repeated. A manual restore is recognized
-    // by its members, which have no `management`.
+    // Restored data count as nothing to lose only after an automatic restore, because that restore
+    // can be repeated. After a manual restore, no member has the field `management`.
     const isRestored =
       identity.timeline.origin !== 0n && member.members().some(({ management }) => management);
     this.#observeLeader();

@@ -8,17 +8,18 @@ import { hasMoved } from './member-rules.js';
 import { allUrls } from './survey.js';
 
 /**
- * The addresses at which a member calls its peers, and the rules that keep a clone away from the
- * cluster of its original.
+ * The addresses at which a member calls its peers. This class also keeps a clone, which is a
+ * replica that runs on a copy of another member's data, from connecting to the original's cluster.
  *
  * A replica uses the addresses that discovery shows until it has a leader and the member list has
  * its current URLs. So any two members can connect: either one of them finds the other through
  * discovery, or the member list has the current URLs of both. A connection in one direction is
  * enough.
  *
- * A replica that starts at a new address may be a clone. All its peers are then unconfirmed, and it
- * calls only those that discovery shows. This ends when discovery shows a peer at its listed
- * address, or when the member list has new addresses for all of them.
+ * A replica that starts at a new address may be a clone. It then treats all its peers as
+ * unconfirmed, and calls only those that discovery shows. This restriction ends when discovery
+ * shows a peer at its listed address, or when the member list has new addresses for all unconfirmed
+ * peers.
  */
 export class PeerAddresses {
   /**
@@ -45,7 +46,7 @@ export class PeerAddresses {
     return this.own !== null && hasMoved(this.own, this.member.knownMembers.list());
   }
 
-  /** The URLs in the member list, unless this member may be a clone. */
+  /** The URLs in the member list. Empty if this member may be a clone. */
   get confirmedUrls(): string[] {
     return this.#mayBeClone ? [] : allUrls(this.member.knownMembers.list());
   }
@@ -61,22 +62,22 @@ export class PeerAddresses {
     return this.unconfirmed.length > 0;
   }
 
-  /** The peers that a possible clone has not discovered yet. It does not call them. */
+  /** If this member may be a clone, the peers that it has not discovered yet and must not call. */
   get #missing(): bigint[] {
     const listed = this.#mayBeClone ? this.listed.map(({ id }) => id) : [];
     return listed.filter((id) => !this.#found.has(id) && !this.member.kv().removedMembers.has(id));
   }
 
   /**
-   * Switches from the discovered URLs back to the URLs in the member list. Call it when the member
-   * has a leader and the list has its current URLs.
+   * Switches from the discovered URLs back to the URLs in the member list. Call this when the
+   * member has a leader and is listed with its current URLs.
    */
   useMemberList(): void {
     const { member, listed, unconfirmed } = this;
     const hasList = member.members().some(({ id }) => id === member.memberId);
     if (!hasList || this.#found.size + unconfirmed.length === 0) return;
-    // Do not switch while an unconfirmed peer is still listed with the URLs that it had when this
-    // member started. If that peer was cloned too, those URLs lead to its original.
+    // Do not switch while the listed URLs of an unconfirmed peer are unchanged since this member
+    // started. If that peer was cloned too, those URLs lead to the original peer, not to the clone.
     const isStillListed = (peer: PeerAddress) =>
       listed.some(({ id }) => id === peer.id) && !hasMoved(peer, listed);
     if (unconfirmed.some(isStillListed)) return;

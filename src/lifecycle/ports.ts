@@ -1,4 +1,7 @@
-/* What the lifecycle uses from outside. src/server implements it, and so does the simulator. */
+/*
+ * The interfaces through which the lifecycle reaches the outside world. Both src/server and the
+ * simulator implement them.
+ */
 import type { Restorer } from '../backup/restore/offers.js';
 import type { Clock } from '../lib/clock.js';
 import type { Logger } from '../lib/logger.js';
@@ -37,7 +40,10 @@ export interface Environment {
   readonly firstRevision: () => number;
 }
 
-/** `Served` is what the owner of the process gets for each member that starts. */
+/**
+ * `Served` is the result of `MemberHost.serve`, which the code that uses the lifecycle receives for
+ * each member that starts.
+ */
 export interface LifecyclePorts<Served> extends Environment {
   /** Milliseconds since 1970. */
   readonly wallClock: () => number;
@@ -53,7 +59,7 @@ export interface LifecyclePorts<Served> extends Environment {
 
 /** Calls to other processes, each on its own connection and with a time limit. */
 export interface Network {
-  /** In a static cluster, it discovers the other members in `--initial-cluster`. */
+  /** In a static cluster, discovery returns the other members in `--initial-cluster`. */
   discovery(signal: AbortSignal): Discovery;
   /** Like `Discovery.describe`, but checks the certificate as for a connection between members. */
   describePeer(url: string, signal: AbortSignal): Promise<Replica>;

@@ -1,7 +1,8 @@
 /*
  * Repairs a cluster that has lost its majority: the data of one member become a new timeline, in
- * which that member is the only one (docs/design/lifecycle.md). This happens before the member
- * starts. `raftkv repair` restarts a member for this purpose, after the checks of `Repair.plan`.
+ * which that member is the only member (docs/design/lifecycle.md). The repair runs before the
+ * member starts. So `raftkv repair` first runs the checks of `Repair.plan`, and then restarts the
+ * member.
  */
 import { encodeAlarmKey } from '../kv/alarms.js';
 import { loadState, stateWrite } from '../kv/load.js';
@@ -34,7 +35,10 @@ export type RepairTrigger = 'command' | 'flag';
 export interface RepairParts {
   readonly disk: Disk;
   readonly logger: Logger;
-  /** Whether the process runs with `--force-new-cluster`, even if this is not its first member. */
+  /**
+   * Whether the process was started with `--force-new-cluster`. Unlike the trigger `flag`, this
+   * also holds for the later members that the process runs.
+   */
   readonly hasFlag?: boolean;
   /** A random id for the new cluster, which is also the id of its timeline. */
   readonly newId: bigint;
@@ -74,8 +78,9 @@ export async function repairIfDue(
 
 /**
  * Records that `--force-new-cluster` must not trigger a repair. Call this for each member that
- * starts while the flag is set, before the member receives data. A replica that has joined again
- * has a new member marker, which would otherwise let the flag take effect a second time.
+ * starts while the flag is set, before the member receives data. When a replica joins again, it
+ * gets a new member marker file with no record of the earlier repair. Without this call, the flag
+ * would then take effect a second time.
  */
 export async function markFlagAsUsed(disk: Disk): Promise<void> {
   const marker = await readMemberMarker(disk);
@@ -161,7 +166,7 @@ async function keepOnlyMember(
     const value = member.id === memberId ? encodeMemberRecord(member) : encodeTombstone(member.id);
     return { table: 'member', key: encodeMemberKey(member.id), value };
   });
-  // Alarms of the removed members would block writes permanently.
+  // Delete the alarms of the removed members, which would otherwise block writes permanently.
   const alarms = kv.alarms
     .list()
     .filter((alarm) => alarm.memberId !== memberId)

@@ -1,4 +1,4 @@
-/* What happens to the data of a member whose replica joins again as a new one. */
+/* When a replica joins again as a new member, this module handles its former member's data. */
 import { formatId } from '../lib/ids.js';
 import type { Disk } from '../storage/disk.js';
 import type { MemberMarker } from '../storage/member-store.js';
@@ -6,7 +6,10 @@ import type { MemberMarker } from '../storage/member-store.js';
 /** The id of the last cluster that a replica has seen. The file is in its data directory. */
 export const SEEN_CLUSTER_FILE = 'seen-cluster';
 
-/** A data directory that no member uses. Its folder `set-aside` has the data of the last member. */
+/**
+ * A data directory that no member is using at the moment. Its folder `set-aside` holds the data of
+ * the previous member.
+ */
 export interface DataFolders extends Pick<Disk, 'writeFile'> {
   /**
    * Returns the marker of the member whose data are in `folder`, or null if the folder has no data
@@ -30,8 +33,8 @@ export function recordSeenCluster(disk: Pick<Disk, 'writeFile'>, clusterId: bigi
 }
 
 /**
- * Sets the data aside and records their cluster, because a replica that still holds data of a
- * cluster must never replace that cluster with an empty one.
+ * Sets the data aside, and records the id of the cluster that they belong to. The record keeps the
+ * replica from bootstrapping an empty cluster in place of the one whose data it still holds.
  */
 export async function setDataAside(folders: DataFolders, nowMs: number): Promise<void> {
   const former = await folders.readMarker('current');

@@ -40,8 +40,8 @@ const HOW_TO_JOIN =
   '--initial-cluster-state existing';
 
 /**
- * Decides for a process without data. As in etcd, it does not wait for other members, except to
- * restore a backup.
+ * Decides how a process without data starts. As in etcd, the process does not wait for other
+ * members, except to restore a backup.
  */
 export function decideStatic(
   { own, hasSeenOffer }: JoiningState,
@@ -53,8 +53,9 @@ export function decideStatic(
   const members = found.answers.filter(hasCluster);
   const restored = findRestored(members, initial);
   if (restored) return { ...restored, kind: 'join', memberId };
-  // A member with a backup location may restore even with the state `existing`. A member that once
-  // replaced another keeps that option, also after all members have lost their data.
+  // A member with a backup location may restore even with `--initial-cluster-state existing`. A
+  // member that was once added as a replacement is usually still started with that flag, even after
+  // all members have lost their data.
   const mayRestore = own.restore !== undefined || (hasSeenOffer && policy.state === 'new');
   const isNew = members.every(
     ({ cluster }) => cluster.clusterId === clusterId && !isEstablished(cluster),
@@ -176,7 +177,7 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
   return { kind: 'restore', members: initialMemberRecords(members), choice: beginning } as const;
 }
 
-/** A cluster that another member has restored, and in which this member has never started. */
+/** Finds a cluster that another member has restored, and in which this member has never started. */
 function findRestored(answers: readonly MemberAnswer[], { memberId, clusterId }: Bootstrap) {
   const clusters = answers.map(({ cluster }) => cluster);
   const isAwaitedBy = ({ members }: ClusterDescription) =>
@@ -251,8 +252,8 @@ function fromOtherClusters(clusterId: bigint, answers: readonly MemberAnswer[]) 
 }
 
 /**
- * Whether `voters` lack a majority after excluding each voter whose URL answers for another
- * cluster.
+ * Whether so many `voters` belong to other clusters that the rest are no majority. A voter belongs
+ * to another cluster if one of the answers in `others` came from its URL.
  */
 function lacksMajority(voters: Bootstrap['members'], others: readonly MemberAnswer[]): boolean {
   const lost = voters.filter(({ peerURLs }) => others.some(({ url }) => peerURLs.includes(url)));
@@ -275,9 +276,10 @@ function joinExisting({ answers, gaps }: Survey, initial: Bootstrap): JoiningDec
     const own = withOwnUrls(answer.cluster, initial);
     return own && describeMismatch(answer, initial) === null ? { ...answer.cluster, own } : [];
   });
-  // Prefer a record that has not started yet, because a lagging peer may still list a former member
-  // with the same URLs. If a started record has the same id as the chosen one, this member has
-  // started before, and is rejected below.
+  // Each peer has listed a member with this process's URLs. Prefer a member that has never started,
+  // and so has no name yet, because a lagging peer may still list a former member with the same
+  // URLs. If another peer reports that the chosen member has already started, the check below
+  // rejects this start.
   const added = matching.find(({ own }) => own.name === '') ?? matching[0];
   if (added === undefined) {
     const reason =

@@ -8,8 +8,8 @@ const MAX_REPORTED_GAPS = 8;
 /** Reports the problems that surveys find, in the log and in the status of the member. */
 export class SurveyReport {
   /**
-   * Whether the last routine survey had no gaps, and found no new problem that the next survey must
-   * confirm.
+   * Whether the last routine survey got an answer from all addresses, and found no new problem that
+   * the next survey must confirm.
    */
   isCalm = false;
   /* The problems of the last routine survey. */
@@ -43,9 +43,10 @@ export class SurveyReport {
   }
 
   /**
-   * Each member reports the problems with its own `--join`, which matter only at the next
-   * bootstrap. The leader also reports a second cluster (a split brain). In that case both clusters
-   * keep running, because only an operator can choose between them.
+   * Reports the result of a routine survey. Each member reports the problems with its own `--join`
+   * option, although they matter only at the next bootstrap. The leader also reports if it has
+   * found a second cluster (a split brain). In that case both clusters keep running, because only
+   * an operator can choose between them.
    */
   onRoutineSurvey({ undiscovered, secondCluster }: Stay, gaps: readonly string[]): void {
     const { member, log } = this;

@@ -16,10 +16,10 @@ export interface Discovery {
   readonly describe: (url: string, timeoutMs?: number) => Promise<Replica>;
 }
 
-/** The values of the fields that a process does not set. */
+/** A survey answer with default values only. It fills in the fields that a process does not set. */
 export const NO_ANSWER = Replica.decode(Replica.encode({}));
 
-/** A process, and the URL at which it has answered. */
+/** The answer of a process to a survey, with the URL at which the process has answered. */
 export interface SurveyAnswer extends Replica {
   readonly url: string;
 }
@@ -90,8 +90,9 @@ export function ask(urls: readonly string[], describe: Discovery['describe'], ow
 }
 
 /**
- * Whether any process has answered, which shows that the network works. Check this before looking
- * for a new address, because the routing table shows the wrong interface while a link is down.
+ * Whether any process has answered, which shows that the network works. Check this before checking
+ * whether this machine has a new address, because the routing table shows the wrong interface while
+ * a link is down.
  */
 export function hasAnswers({ answers, withOwnId }: Survey): boolean {
   return answers.length + withOwnId.length > 0;

@@ -29,7 +29,7 @@ export { hasVote } from '../raft/node.js';
 export * from './calls.js';
 export type { KvResult, MemberRecord };
 
-/** The public members of a class, so that a test can implement them. */
+/** The public methods and properties of a class, as a type that a test double can implement. */
 type Public<Part> = Pick<Part, keyof Part>;
 
 export type AuthApi = Public<MemberAuth>;
@@ -65,15 +65,16 @@ export interface MemberApi {
   readonly admission: Pick<Admission, 'refusesUnread'>;
   readonly status: StatusReporter['status'];
   /**
-   * The latest configuration in the log determines the voters. It may differ from the member list.
+   * The latest Raft configuration in the log, which determines the voters. It may differ from the
+   * applied member list.
    */
   readonly consensus: { readonly configuration: Configuration };
   /**
-   * Whether this member is the leader and its state is recent. It must have applied everything that
-   * was committed at least an election timeout ago, and also every later entry that its followers
-   * may already know to be committed. A lease that exists on such a member cannot have expired,
-   * even if a new leader was just elected, because a new leader extends all leases by an election
-   * timeout.
+   * Whether this member is the leader and its state is recent. The state is recent if the member
+   * has applied everything that was committed at least an election timeout ago, and also every
+   * later entry that its followers may already know to be committed. A lease that exists on such a
+   * member cannot have expired, even if a new leader was just elected, because a new leader extends
+   * all leases by an election timeout.
    */
   readonly isUpToDate: boolean;
   /** Breaks down the duration of a call that has just ended. The times are clock readings (ms). */

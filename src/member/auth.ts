@@ -9,7 +9,10 @@ import type { MemberContext } from './context.js';
  * Users and roles of a member. Reads the current state each time, since a snapshot may replace it.
  */
 export class MemberAuth {
-  /** How far `isBehind` has searched the log in this term, and the last change that it found. */
+  /**
+   * `isBehind` remembers how far it has searched the log in this term, and the index of the last
+   * change of users and roles that it found.
+   */
   #term = 0;
   #searchedIndex = 0;
   #foundIndex = 0;

@@ -14,8 +14,8 @@ export interface RequestContext extends RequestProgress {
   /** The authenticated user. Null or absent if the caller is not authenticated. */
   readonly caller?: Credentials | null;
   /**
-   * Milliseconds until the caller's deadline; without one the member's own timeout applies. A write
-   * that still waits for a leader at the deadline is dropped.
+   * Milliseconds until the caller's deadline. Without a deadline, the member's own timeout applies.
+   * A write that still waits for a leader at the deadline is dropped.
    */
   readonly remainingMs?: number;
   /** See `CallContext`. */
@@ -144,8 +144,8 @@ export interface Watch {
   /** The listener has taken all matching events up to this revision. */
   readonly syncedRevision: number;
   /**
-   * The listener has taken all events that were applied. False while the watch waits for a future
-   * `startRevision`.
+   * Whether the listener has taken all events that were applied. False while the watch waits for a
+   * future `startRevision`.
    */
   readonly isCaughtUp: boolean;
   /** Continues after `onEvents` has returned false. */

@@ -4,9 +4,10 @@ import { MemberError } from './errors.js';
 
 /**
  * Throws if this member does not understand all commands of its cluster. Such a member could apply
- * them differently from the others, so it must stop before it does, and must not start again.
+ * a command differently from the other members, so it must stop before applying one, and must not
+ * start again.
  *
- * @param used the version of the cluster, see MemberTable
+ * @param used the command version of the cluster, see MemberTable
  * @throws MemberError MEMBER_OUTDATED
  */
 export function requireUpToDate(used: number, understood = COMMAND_VERSION): void {
@@ -39,8 +40,8 @@ export function requireSupported(used: number, understood?: number): void {
 }
 
 /**
- * Whether the member last ran release 0.2.0. The command version of the cluster cannot tell this,
- * because a new cluster has FIRST_COMMAND_VERSION too, until all its members have started.
+ * Whether the member last ran release 0.2.0. The command version of the cluster does not show this,
+ * because a new cluster also has FIRST_COMMAND_VERSION until all its members have started.
  */
 export function isOutdated({ commandVersion, incarnation }: MemberRecord): boolean {
   return commandVersion === FIRST_COMMAND_VERSION && incarnation !== undefined;

@@ -32,7 +32,9 @@ export type KvReader = Omit<
  * separately.
  */
 export interface MemberContext extends LocalContext {
-  /** Term, leader and commit index. `isStopped` ends all loops. */
+  /**
+   * The term, the leader and the commit index. All background loops end when `isStopped` is set.
+   */
   readonly consensus: RaftStatus;
   /** A snapshot replaces the state machine, so call this again after an `await`. */
   readonly kv: () => KvReader;
@@ -41,7 +43,10 @@ export interface MemberContext extends LocalContext {
   readonly lastApplied: () => number;
 }
 
-/** The part of the context that exists before consensus: options with defaults, and environment. */
+/**
+ * The part of the context that exists before the Raft node is created: the options with their
+ * defaults, and the environment.
+ */
 export type LocalContext = Readonly<ReturnType<typeof localContext>>;
 
 export function localContext(

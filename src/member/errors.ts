@@ -94,7 +94,10 @@ export type MemberErrorCode =
   | 'MEMBER_NOT_ENOUGH_STARTED'
   | 'MEMBER_UNHEALTHY';
 
-/** Shared by all requests, because capturing a stack trace costs more than serving a request. */
+/**
+ * One error object is shared by all rejected requests, because capturing a stack trace costs more
+ * than serving a request.
+ */
 export const OVERLOADED = new MemberError(
   'MEMBER_TOO_MANY_REQUESTS',
   'the member cannot finish the request in time; send fewer requests',

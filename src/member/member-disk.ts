@@ -105,8 +105,8 @@ export async function openMemberDisk(
 }
 
 /**
- * A member that joins a cluster has no initial members: its key space is empty until it receives a
- * snapshot.
+ * Creates the data of a new member. If the member joins an existing cluster, `initialMembers` is
+ * empty, and its key space stays empty until it receives a snapshot.
  */
 function createMember(
   { memberId, clusterId, initialMembers, joinedMembers = [], firstRevision }: Identity,
@@ -159,11 +159,12 @@ export function isDamage(error: unknown): error is DamageError | DamagedStoreErr
 }
 
 /**
- * The state machine with its database. There is one way to replace both, for a member that joins,
- * lags behind or has damaged data: a snapshot is written to the database of the next generation,
- * and one write of the log (RaftStore.install) switches to it.
+ * The state machine with its database. Both are replaced in the same way whether the member joins,
+ * lags behind or has damaged data: a snapshot is written to a new database, which is called the
+ * next generation. A single write to the Raft log (RaftStore.install) then makes that generation
+ * the current one.
  *
- * Invariant: the database of the generation that the log names is never removed, and no snapshot is
+ * Invariant: the database that the log names as current is never removed, and no snapshot is
  * written into it. So a crash during a replacement leaves the old key space or the new one, never a
  * mixture.
  */
@@ -173,13 +174,13 @@ export class KeySpace {
    * empty and rejects reads, and `index` counts as applied.
    */
   damage: { readonly error: Error; readonly index: LogIndex } | null = null;
-  /** Called when a read finds damage later. The member must stop. */
+  /** Called when a read finds damage after the start. The member must stop. */
   onDamage: (error: MemberError) => void = () => {};
   readonly views = new OpenViews();
   /**
-   * Resolves when the damage that a read found has been recorded on disk, or is null if no damage
-   * was found. The process must not exit earlier, because the next start may not find the damage by
-   * itself, for example if it is in one of LevelDB's Bloom filters.
+   * Resolves when the damage that a read found has been recorded on disk. Null if no damage was
+   * found. The process must not exit before this promise resolves, because the next start may not
+   * find the damage by itself, for example if the damage is in one of LevelDB's Bloom filters.
    */
   damageRecorded: Promise<void> | null = null;
   #store: KvStoreOnDisk | null = null;
@@ -292,14 +293,21 @@ export class KeySpace {
     return { marker, ...this.#stream(view, snapshotChunks(view), expired, replaced) };
   }
 
-  /** Opens a backup of the flushed data. @param recordBytes their size, see KvStateMachine.bytes */
+  /**
+   * Opens a backup of the flushed data.
+   *
+   * @param recordBytes the size of these data, see KvStateMachine.bytes
+   */
   openBackup(recordBytes: number, clusterId: bigint): Chunks {
     const view = this.#view();
     const chunks = backupChunks(view, recordBytes, clusterId);
     return this.#stream(view, chunks, backupExpired, unavailable);
   }
 
-  /** Lets `read` use the flushed data. Rejects as unavailable if they are replaced meanwhile. */
+  /**
+   * Calls `read` with a view of the flushed data. Rejects with MEMBER_DATA_UNAVAILABLE if the data
+   * are replaced meanwhile.
+   */
   async withView<T>(read: (view: KvView) => Promise<T>): Promise<T> {
     const store = this.#store;
     const view = this.#view();
@@ -329,7 +337,10 @@ export class KeySpace {
     return this.#load().catch(this.#rethrow);
   }
 
-  /** Like `loadSnapshot`, but called after a flush that has left a restore ready to complete. */
+  /**
+   * Like `loadSnapshot`, but for a restore: called once the last step of the restore has been
+   * flushed. Loading the database again completes the restore.
+   */
   async reopen(): Promise<KvStateMachine> {
     await this.close();
     return this.#load().catch(this.#rethrow);

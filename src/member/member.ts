@@ -187,7 +187,10 @@ export class Member implements MemberApi {
     return this.kv().timeline.restores[0] ?? this.identity.timeline.id;
   }
 
-  /** The timelines that this one was created from or has replaced, starting with its parent. */
+  /**
+   * The earlier timelines that the current timeline was created from or has replaced, starting with
+   * its parent.
+   */
   get pastTimelines(): bigint[] {
     return timelineChain(this.kv().timeline, this.clusterId).slice(1);
   }

@@ -7,8 +7,8 @@ export type AutoCompaction =
   | { readonly mode: 'revision'; readonly retainedRevisions: number };
 
 /**
- * Intervals and sizes without a flag. The simulator varies them, so that short runs reach rare
- * cases.
+ * Intervals and sizes that have no command-line flag. The simulator varies them, so that short runs
+ * reach rare cases.
  */
 export interface Tuning {
   /** See FLUSH_INTERVAL_MS. */
@@ -93,8 +93,8 @@ export interface MemberOptions {
   /** By default, membership changes are only made manually. */
   readonly selfManagement?: SelfManagementOptions;
   /**
-   * Free disk space for the log, for elections, and for requests that delete data (disk-space.ts).
-   * Default: 0, which disables the check.
+   * The disk space that is kept free for the log, for elections, and for requests that delete data
+   * (disk-space.ts). Default: 0, which disables the check.
    */
   readonly reserveBytes?: number;
   /** Logs a warning if a command takes longer to apply. Default: DEFAULT_SLOW_APPLY_MS. */

@@ -13,7 +13,10 @@ import type { StatusReporter } from './status/cluster-status.js';
  */
 const REPAIR_TIMEOUTS = 60;
 
-/** A member stops with this reason to be started again, as the only member of a new cluster. */
+/**
+ * The reason with which a member stops when it is to be restarted as the only member of a new
+ * cluster.
+ */
 export class RestartForRepair extends MemberError {
   constructor() {
     super('MEMBER_STOPPED', 'restarting the member to repair its cluster');
@@ -22,7 +25,10 @@ export class RestartForRepair extends MemberError {
 
 /** The part of `raftkv repair` that runs in a member, before it restarts as a new cluster. */
 export class Repair {
-  /** A peer that answers and says that this member was removed. Repairs are refused meanwhile. */
+  /**
+   * A reachable peer that reports that this member was removed. While this field is set, the member
+   * refuses to repair the cluster.
+   */
   removalKnownBy: bigint | undefined;
   /** Whether `restart` was called. */
   isAccepted = false;
@@ -76,8 +82,8 @@ export class Repair {
   }
 
   /**
-   * Like `plan`, but the other members then refuse to repair. Unless the result is a refusal, call
-   * `restart`.
+   * Like `plan`, but also announces the repair to the other members, which then refuse to start a
+   * repair of their own. Unless the result is a refusal, the caller must call `restart`.
    *
    * A member announces its repair before it queries the others. So if two members that can reach
    * each other both start a repair, at least one learns of the other's repair and refuses.
@@ -137,7 +143,8 @@ export class Repair {
     if (hasQuorum(configuration, (voter) => voter === memberId || survivors.has(voter))) {
       return { refusal: 'a majority of the voters answers, and can elect a leader' };
     }
-    // The log that would win an election has all committed entries that the others have (§5.4.1).
+    // Find the member whose log would win an election. That log has all committed entries that the
+    // other logs have (§5.4.1).
     let best = { id: memberId, term: log.lastTerm, index: log.lastIndex };
     for (const [id, { lastLogTerm: term, lastLogIndex: index }] of survivors) {
       const isLater = term > best.term || (term === best.term && index > best.index);

@@ -146,7 +146,7 @@ export function wire(
   const selfManagement = new SelfManagement(context, node, transport, membership, reporter);
   const repair = new Repair(context, node, reporter, leave);
 
-  // Events, and the parts that they concern
+  // Event handlers, which pass each event to the parts that need it
 
   /** @param command the applied change of members; null after a snapshot was installed */
   function onMembers(command: Command | null): void {

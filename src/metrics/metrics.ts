@@ -80,7 +80,7 @@ export function metricsPage(sources: MetricsSources): MetricsPage {
   };
 }
 
-/** Not called until the first scrape, because prom-client takes several megabytes of memory. */
+/** Not called until the first scrape, because loading prom-client takes several MB of memory. */
 async function collectProcessMetrics(): Promise<Registry> {
   const { collectDefaultMetrics, Registry } = await import('prom-client');
   const register = new Registry();
@@ -440,8 +440,8 @@ function callMetrics(calls: CallMeters): Metrics {
     all.map((meter): Series<number> => [label(meter), meter[field]]);
   const sum = (field: 'receivedBytes' | 'sentBytes') =>
     all.reduce((total, meter) => total + meter[field], 0);
-  // Includes codes that have not occurred, as etcd does, because rate() misses the first calls of a
-  // new series.
+  // Include the status codes that have not occurred yet, as etcd does. If a series appeared only
+  // with its first calls, Prometheus's rate() would miss those calls.
   const handled = all.flatMap((meter) =>
     CODE_NAMES.map((name, code): Series<number> => [
       { grpc_code: name, ...label(meter) },

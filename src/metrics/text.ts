@@ -21,7 +21,7 @@ export const counter = metricType<number>('counter', formatSample);
 
 export const histogram = metricType<Histogram>('histogram', formatHistogram);
 
-/** A metric whose value is null is left out. */
+/** Returns the function that defines metrics of one type. A metric with a null value is omitted. */
 function metricType<T>(type: string, format: (name: string, labels: Labels, value: T) => string) {
   return (help: string, value: T | Series<T>[] | null): Metric =>
     (name) => {

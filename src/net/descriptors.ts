@@ -12,7 +12,10 @@ export const MIN_DESCRIPTORS = 256;
  * the process has fewer than twice this number, half of its descriptors are reserved instead.
  */
 const MAX_RESERVED = 512;
-/** Connections to the peer port and to the metrics port, which are part of the reserve. */
+/**
+ * The maximum numbers of connections to the peer port and to the metrics port. These connections
+ * use reserved file descriptors.
+ */
 const MAX_PEER_CONNECTIONS = 100;
 const MAX_METRICS_CONNECTIONS = 100;
 /** Peer and metrics connections may each use this fraction of all file descriptors. */

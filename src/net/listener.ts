@@ -17,7 +17,10 @@ export interface Listener {
 
 /** Idle time after which TCP keepalive checks the connection. */
 const KEEPALIVE_MS = 300_000;
-/** Some versions of Node.js cut off a longer path without an error. */
+/**
+ * The maximum length of a Unix socket's path. Some versions of Node.js cut off a longer path
+ * without an error.
+ */
 const MAX_PATH_BYTES = process.platform === 'linux' ? 107 : 103;
 
 /** Explanations for the error codes of the system. */
@@ -93,9 +96,10 @@ export async function listen(
 }
 
 /**
- * Whether the client disconnected before its address could be read. Its requests must not be
- * executed, because their origin would be unknown. Call this before reading from the socket,
- * because the call also makes the socket cache the address.
+ * Whether the client disconnected before its address could be read. The requests of such a client
+ * must not be executed, because their origin would be unknown. Call this before reading from the
+ * socket: the call also makes the socket cache the address, so that it stays available if the
+ * client disconnects later.
  */
 export function isDisconnected({ remoteAddress, localAddress }: Socket): boolean {
   // Unix sockets have neither address.

@@ -5,7 +5,10 @@ interface Ends {
   readonly remotePort?: number | undefined;
 }
 
-/** A listener for both families sees the IPv4 address 10.0.0.7 as `::ffff:10.0.0.7`. */
+/**
+ * Converts an IPv4-mapped address such as `::ffff:10.0.0.7` to `10.0.0.7`. A listener for both IPv4
+ * and IPv6 sees IPv4 clients in the mapped form.
+ */
 export function unmapped(address: string): string {
   return address.replace(/^::ffff:(?=\d+\.)/i, '');
 }

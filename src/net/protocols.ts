@@ -17,12 +17,15 @@ export function detectProtocol(start: Buffer): 'TLS' | 'HTTP/1.1' | 'HTTP/2' | n
   return HTTP2_SETTINGS.test(start.toString('hex', 0, START_BYTES)) ? 'HTTP/2' : null;
 }
 
-/** Also the reason when a TLS server refuses HTTP/2. */
+/** The error text for a peer that answers in HTTP/1.1, or whose TLS server refuses HTTP/2. */
 export const ANSWERS_IN_HTTP1 =
   'the peer answers in HTTP/1.1, but members speak HTTP/2: it is a proxy, etcd or another ' +
   'program; a proxy between members must forward TCP';
 
-/** A TLS port closes a plaintext connection at once, and so does a member that rejects a caller. */
+/**
+ * The error text for a peer that closes the connection at once. A TLS port does this to a plaintext
+ * connection, and a member does it to a caller that it rejects.
+ */
 export const CLOSED_AT_ONCE =
   'the peer closed the connection without an answer; see its log: ' +
   'it may expect TLS (https://), another certificate, or a secret';

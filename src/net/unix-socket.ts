@@ -14,7 +14,8 @@ export async function removeLeftOver(path: string, url: string): Promise<void> {
   try {
     await once(socket, 'connect');
   } catch {
-    // No process listens. If the socket cannot be removed, listening fails with the reason.
+    // No process listens on the socket. Ignore a failure to remove it, because the attempt to
+    // listen then fails and reports the problem.
     await unlink(path).catch(() => undefined);
   }
   socket.destroy();

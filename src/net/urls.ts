@@ -12,8 +12,9 @@ export class ListenError extends RaftkvError {
 const HOST_URL = /^https?:\/\/((\[[0-9a-z:.%]+\]|[^:/?#[\]@\s]+):(\d{1,5}))\/?$/i;
 
 /**
- * Parses `http://host:port`, `unix://path`, or one of them with TLS. Null if the URL is invalid.
- * The host of a Unix socket is localhost, so its certificate must be valid for that name.
+ * Parses `http://host:port`, `unix://path`, or their TLS forms `https` and `unixs`. Returns null if
+ * the URL is invalid. The host of a Unix socket is localhost, so its certificate must be valid for
+ * that name.
  */
 export function parseEndpoint(url: string) {
   const path = /^unixs?:\/\/(.+)$/i.exec(url)?.[1];

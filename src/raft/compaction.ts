@@ -60,12 +60,16 @@ async function compact(raft: Raft): Promise<void> {
   raft.isCompacting = false;
 }
 
-/** Deletes entries in memory at once, and on disk after all earlier writes. */
+/**
+ * Deletes entries from the log in memory at once, and from the log on disk after all earlier disk
+ * writes have finished.
+ */
 async function cutLog(raft: Raft, persistedIndex: LogIndex): Promise<void> {
   const { log, disk } = raft;
   if (isDueInMemory(raft)) log.compact(log.markerAt(compactionTarget(raft, persistedIndex)));
   const index = diskTarget(raft, persistedIndex);
-  // A snapshot was installed meanwhile, or only the log in memory was due.
+  // There is nothing to delete on disk if a snapshot was installed meanwhile, or if only the log in
+  // memory was due for compaction.
   if (index <= disk.markerIndex) return;
   const unneeded = Math.min(index, raft.replicatedIndex, ...neededByPeers(raft));
   if (unneeded > log.marker.index) log.compact(log.markerAt(unneeded));
@@ -115,7 +119,7 @@ function* neededByPeers(raft: Raft): Generator<LogIndex> {
   for (const marker of raft.outgoingSnapshots) yield marker.index;
   const oldest = raft.ports.clock.now() - raft.options.electionTimeoutMs;
   for (const { matchIndex, lastAckAt } of raft.progress.values()) {
-    // A peer that needs deleted entries gets a snapshot in any case.
+    // Skip a peer that needs entries which are already deleted, because it gets a snapshot anyway.
     if (lastAckAt >= oldest && matchIndex >= raft.log.marker.index) yield matchIndex;
   }
 }

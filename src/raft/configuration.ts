@@ -77,9 +77,9 @@ function distance(a: readonly MemberId[], b: readonly MemberId[]): number {
 }
 
 /*
- * The lone voter rule. In a cluster with one voter, that voter commits the entry that adds a second
- * voter by itself, as soon as the entry is on its disk. According to the thesis the entry would
- * need both voters, but the second voter can only be started after it was added. The rule is safe
+ * The lone voter rule. In a cluster with one voter, the entry that adds a second voter is committed
+ * as soon as it is on the first voter's disk. According to the Raft thesis, both voters would have
+ * to store the entry, but the second voter can only be started after it was added. The rule is safe
  * because no other member can have been leader before. Afterwards, no other member can become
  * leader without the vote of the first voter, which votes only for candidates that have the entry.
  * See README.md for details.

@@ -12,9 +12,10 @@ import type { Raft } from './raft.js';
 
 /*
  * Raft assumes that a disk never loses data. If a majority of the voters is rolled back to disk
- * snapshots, it commits different entries at indexes that were already committed, and may even
- * reuse terms. The log of a member that kept its data has then diverged from their logs. These
- * checks, an addition to Figure 2, keep such members apart. README.md explains why they work.
+ * snapshots, that majority commits different entries at indexes that were already committed, and
+ * may even reuse terms. The log of a member that kept its data has then diverged from the
+ * majority's logs. The checks in this file keep members with diverged logs apart. They are an
+ * addition to Figure 2 of the Raft paper, and README.md explains why they work.
  */
 
 /**
@@ -31,8 +32,9 @@ const DIVERGED_TIMEOUTS = 5;
  * @returns the first index at which the logs are known to have diverged, or null
  */
 export function findDivergence({ log, commitIndex }: Raft, other: LogSummary): LogIndex | null {
-  // This check works even if the histories do not overlap, because terms never decrease along a
-  // log.
+  // The logs have diverged if the other log has a later term at an index that this member has
+  // committed. This check works even if the two term histories cover different ranges of indexes,
+  // because terms never decrease along a log.
   const latest = other.termHistory.at(-1);
   if (latest && latest.index <= commitIndex && latest.term > log.termAt(commitIndex)!) {
     return latest.index;
@@ -115,8 +117,9 @@ export function rejectsLeader(
 }
 
 /**
- * Called for each sign that `peer` belongs to a working cluster whose log has diverged. This member
- * does not stop at once, because it may belong to a majority that is just electing its own leader.
+ * Called for each sign that `peer` belongs to a working cluster whose log has diverged from this
+ * member's log. This member does not stop at once, because it may belong to a majority that is just
+ * electing its own leader.
  *
  * @throws DivergedError if this member has had no other leader for DIVERGED_TIMEOUTS
  */

@@ -21,8 +21,8 @@ import type { Configuration, LogEntry, LogIndex, MemberId, Term } from './messag
 export const RECORD_HEADER_BYTES = 24;
 
 /**
- * Offset of the kind byte. In records other than configuration changes, this byte is simply the
- * high byte of an 8-byte index, which is always 0.
+ * The offset of the kind byte. In all records except configuration changes the kind is 0, so this
+ * byte can be read as the high byte of an 8-byte index.
  */
 const KIND_OFFSET = 8;
 const CHANGE = 1;
@@ -222,7 +222,9 @@ function writeUInt53BE(target: Buffer, value: number, offset: number): void {
 }
 
 /**
- * @param mark the value that the kind byte adds to the upper 32 bits. It is subtracted from them
+ * Reads an 8-byte big-endian integer.
+ *
+ * @param mark subtracted from the upper 32 bits, to remove the kind byte that precedes an index
  */
 function readUInt53BE(source: Buffer, offset: number, mark = 0): number {
   const value = (source.readUInt32BE(offset) - mark) * TWO_TO_32 + source.readUInt32BE(offset + 4);

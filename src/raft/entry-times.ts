@@ -1,6 +1,6 @@
 import type { LogIndex } from './messages.js';
 
-/** How many changes of an index are kept. */
+/** How many recent values an IndexHistory keeps. */
 const RECORDED_STEPS = 4096;
 
 /** Records when a log index, such as the commit index, reached each of its recent values. */

@@ -4,10 +4,10 @@ import type { RaftLog } from './log.js';
 import type { LogIndex, MemberId, Term } from './messages.js';
 
 /*
- * The follower commit, an addition to Figure 2. If the leader and one follower form a majority, the
- * leader announces the last index that is on its own disk. That follower then commits what both
- * have stored, one round trip before the leader could report the commit. README.md explains why
- * this is safe.
+ * Lets a follower commit entries by itself, which is an addition to Figure 2 of the Raft paper. If
+ * the leader and one follower form a majority, the leader announces the last index that is on its
+ * own disk. That follower then commits what both have stored, one round trip before the leader
+ * could report the commit. README.md explains why this is safe.
  */
 
 /** The fields of class `Raft` that these rules read. */
@@ -33,7 +33,8 @@ export function announceableIndex(leader: State, peer: MemberId, progress: Progr
   const { log, commitIndex, disk } = leader;
   const isChanging = log.configurationIndex > commitIndex || log.configuration.outgoingVoters;
   // Announcing an index has a cost, because linearizable reads must then wait for that index. So
-  // the leader announces it only to a peer that benefits from it.
+  // the leader announces it only to a peer on which a request or a watch may be waiting for a
+  // commit.
   if (isChanging || !progress.isAwaitingCommit || progress.mode !== 'replicate') return 0;
   if (!isMajorityWith(leader, peer)) return 0;
   // Announce only entries that were sent to the peer, to avoid flooding a peer that does not reply.

@@ -10,8 +10,8 @@ export const STALLED_AFTER = 1;
  */
 const BEHIND_AFTER = 2;
 /**
- * Entries are considered not to reach a member if messages with entries are still being lost after
- * the member has been stalled for this many election timeouts.
+ * The leader concludes that its entries do not reach a member if the member has made no progress
+ * for this many election timeouts, and messages with entries are still being lost.
  */
 const UNREACHED_AFTER = 5;
 

@@ -42,11 +42,14 @@ export class Progress {
   advancedAt: number;
   /** When (clock, ms) a message with entries or a snapshot chunk last went unanswered. */
   lostAt = -Infinity;
-  /** The peer has stored everything that was committed at this time (clock, ms). */
+  /**
+   * The latest time (clock, ms) for which the peer is known to have stored everything that was
+   * committed by then.
+   */
   caughtUpAt = -Infinity;
   /**
-   * The commit index that the peer must reach next, and when (clock, ms) the leader was at that
-   * index.
+   * The commit index that the peer must reach for `caughtUpAt` to advance, and the time (clock, ms)
+   * at which the leader had that commit index.
    */
   #goal: LogIndex = 0;
   #goalAt = -Infinity;
@@ -56,20 +59,20 @@ export class Progress {
    */
   heartbeatAt = -Infinity;
   /**
-   * When (clock, ms) the leader sent the latest message that the peer has accepted. If the leader
-   * reads an old reply late, lastAckAt looks recent, but this time does not.
+   * When (clock, ms) the leader sent the latest message that the peer has accepted. Unlike
+   * lastAckAt, this time does not look recent when the leader reads an old reply late.
    */
   acceptedAt = -Infinity;
   /** Highest confirmation round that the peer has replied to: see ReadRounds. */
   ackedRound = 0;
   /**
-   * The peer has been told that it may commit through this index. It never exceeds the entries that
-   * the peer was sent.
+   * The peer has been told that it may commit through this index. The index never exceeds that of
+   * the last entry that was sent to the peer.
    */
   sentCommitIndex: LogIndex = 0;
   /**
-   * A client of the peer waits until this index is applied there, so the peer is informed of
-   * commits up to it at once.
+   * A client of the peer waits until the peer has applied this index. So the leader informs the
+   * peer at once of each commit up to this index.
    */
   awaitedCommitIndex: LogIndex = 0;
   /** Whether clients are watching keys on the peer, according to its latest reply. */

@@ -14,7 +14,9 @@ interface DiskOwner {
   fail(thrown: unknown): void;
 }
 
-/** Writes log, term and vote to this member's disk, and knows what is already there. */
+/**
+ * Writes the log, the term and the vote to this member's disk, and tracks what is already stored.
+ */
 export class LocalDisk {
   /** Highest index on disk. Invariant: savedIndex <= log.lastIndex. */
   savedIndex: LogIndex;

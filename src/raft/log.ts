@@ -13,7 +13,10 @@ import {
 /** The log in memory. The log on disk may begin at a later index: see LocalDisk.markerIndex. */
 export class RaftLog {
   #entries: LogEntry[] = [];
-  /** End positions of the marker and of each entry, in bytes since the log was opened. */
+  /**
+   * The byte position at which the marker ends, followed by the position at which each entry ends.
+   * Positions count all bytes appended since the log was opened.
+   */
   #ends: number[] = [0];
   #marker: SnapshotMarker;
   /**
@@ -23,7 +26,7 @@ export class RaftLog {
   #epoch = 0;
   /** The entries that change the configuration, ascending. */
   #changes: LogEntry[] = [];
-  /** See LogSummary. It may lack the oldest terms, but has no gaps. */
+  /** See `LogSummary.termHistory`. This list may lack the oldest terms, but has no gaps. */
   #termHistory: EntryId[];
   /** Called whenever a different configuration takes effect. */
   onConfiguration: () => void = () => {};
@@ -83,12 +86,15 @@ export class RaftLog {
     return this.#changes.at(-1)?.configuration ?? this.#marker.configuration;
   }
 
-  /** Index of the entry with this configuration, or the marker's index. */
+  /**
+   * The index of the entry that holds the latest configuration, or the marker's index if the log
+   * has no such entry.
+   */
   get configurationIndex(): LogIndex {
     return this.#changes.at(-1)?.index ?? this.#marker.index;
   }
 
-  /** The configuration as of `index`, which is not before the marker. */
+  /** The configuration in effect at `index`. The index must not be before the marker. */
   configurationAt(index: LogIndex): Configuration {
     return (
       this.#changes.findLast((change) => change.index <= index)?.configuration ??
@@ -124,7 +130,7 @@ export class RaftLog {
     return this.#entries[index - this.firstIndex]?.checksum ?? 0;
   }
 
-  /** Describes the log through `lastIndex`, which is not before the marker. */
+  /** Summarizes the log through `lastIndex`, which must not be before the marker. */
   summary(lastIndex = this.lastIndex): LogSummary {
     const termHistory = this.#termHistory.filter(({ index }) => index <= lastIndex);
     return { lastIndex, termHistory: termHistory.slice(-MAX_TERM_HISTORY) };
@@ -230,7 +236,10 @@ export class RaftLog {
     this.#termHistory = [...this.summary(marker.index).termHistory, ...following];
   }
 
-  /** Called after a snapshot was installed. Without `keepFollowing` the log is empty. */
+  /**
+   * Called after a snapshot was installed. Makes the log start at `marker`. The entries after the
+   * marker are kept only if `keepFollowing` is set.
+   */
   restartAt(marker: SnapshotMarker, keepFollowing: boolean): void {
     if (keepFollowing) {
       this.compact(marker);

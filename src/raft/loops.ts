@@ -23,9 +23,9 @@ import { continueTransfer, transferToBestPeer } from './rpc/timeout-now.js';
  */
 
 /**
- * This fraction of the time in which the event loop is busy does not count as waiting for the disk,
- * because a write also needs the event loop in order to complete. This keeps a throttled CPU from
- * being mistaken for a hung disk.
+ * When the leader measures how long it has waited for its disk, it subtracts this fraction of the
+ * time in which the event loop was busy, because a write cannot complete while the event loop is
+ * busy. This keeps a throttled CPU from being mistaken for a hung disk.
  */
 const BUSY_DISCOUNT = 0.8;
 
@@ -75,8 +75,7 @@ function checkElectionTimeout(raft: Raft): void {
 
 /**
  * Learners and members that await their first snapshot never start an election. They must still
- * forget a silent leader, so that their clients and other replicas learn that the member has no
- * leader.
+ * forget a silent leader, so that clients and other replicas can see that they have no leader.
  */
 function forgetSilentLeader(raft: Raft): void {
   if (raft.leaderId === null) return;
@@ -85,8 +84,8 @@ function forgetSilentLeader(raft: Raft): void {
 }
 
 /**
- * Checks whether the leader's process has exited. If so, this member grants votes from now on, and
- * soon starts an election.
+ * Checks whether the leader's process has exited. If so, this member treats the leader as timed
+ * out: it no longer ignores requests for votes, and soon starts an election itself.
  */
 async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
   const { lastHeardFromLeader, options } = raft;
@@ -106,7 +105,8 @@ async function checkLeaderProcess(raft: Raft, leader: MemberId): Promise<void> {
 export async function runHeartbeat(raft: Raft): Promise<void> {
   const { clock } = raft.ports;
   // How long the local disk has stored nothing while the other members have committed without it.
-  // Other waits do not count, because if all disks are slow, another leader would be no better.
+  // Time in which the others commit nothing either does not count, because if all disks are slow,
+  // another leader would be no better.
   let diskWaitMs = 0;
   while (!raft.stopped) {
     const asleepSince = clock.now();

@@ -9,8 +9,8 @@ import { bestSuccessor, sendTimeoutNow } from './rpc/timeout-now.js';
  * The quorums of two consecutive configurations overlap, which makes this safe under these rules:
  *
  *   1. A configuration is appended only after the previous one was committed.
- *   2. A leader first commits an entry of its own term. Otherwise two leaders that each delete
- *      uncommitted changes of the other could count disjoint majorities.
+ *   2. A leader first commits an entry of its own term. Otherwise two leaders could each append a
+ *      different change and overwrite the other's, and their majorities might not overlap.
  *   3. A change adds or removes at most one voter (thesis 4.1). Or it is a joint change (§6), which
  *      takes two entries: one with both sets of voters, and one with the new set.
  *   4. When an entry is deleted from the log, the configuration before it takes effect again.
@@ -76,9 +76,9 @@ export function dropRemovedPeers(raft: Raft): void {
 }
 
 /**
- * A leader that loses its vote remains leader until that change is committed, without counting
- * itself (thesis 4.2.2). It then sends the commit index to the peers, asks one of them to start an
- * election, and steps down.
+ * A leader that is removed or demoted to a learner remains leader until that change is committed,
+ * but no longer counts itself towards a majority (thesis 4.2.2). It then sends the commit index to
+ * the peers, asks one of them to start an election, and steps down.
  *
  * @returns whether this member has stepped down
  */

@@ -7,7 +7,10 @@ import { MalformedMessageError } from '../rpc/wire.js';
  * first election.
  */
 export type Term = number;
-/** A position in the log. The first entry has index 1; 0 is the empty log. Below 2^53. */
+/**
+ * A position in the log, always below 2^53. The first entry has index 1, and an empty log has the
+ * last index 0.
+ */
 export type LogIndex = number;
 /** A 64-bit id that is never 0. It is a hash, so a JavaScript number cannot hold it. */
 export type MemberId = bigint;
@@ -33,9 +36,9 @@ export interface LogEntry {
   /** The CRC-32 in the record. Signed, so that V8 stores it without allocating. */
   readonly checksum: number;
   /**
-   * The location of the record. These fields are cheaper than `record` and `payload`, which create
-   * a view on each access. Other entries share the memory, so it must not be modified or
-   * transferred.
+   * The location of the record in memory. Reading these fields is cheaper than reading `record` and
+   * `payload`, which create a view on each access. Other entries share the memory, so it must not
+   * be modified or transferred.
    */
   readonly memory: ArrayBufferLike;
   readonly offset: number;
@@ -112,7 +115,10 @@ export interface SnapshotMarker {
   readonly checksum?: number;
 }
 
-/** Limits the term history, which has up to two entries for each term with a leader. */
+/**
+ * The maximum number of entries in the term history. Each term that had a leader contributes up to
+ * two.
+ */
 export const MAX_TERM_HISTORY = 64;
 
 // The messages of proto/raft.proto, as consensus uses them.
@@ -139,7 +145,7 @@ export type {
 } from '../rpc/generated/raftkv.raft.js';
 export type { EntryId };
 
-/** A pre-candidate asks for pre-votes, without a new term (thesis 9.6). */
+/** A pre-candidate asks for pre-votes before it increments its term (thesis 9.6). */
 export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 
 /**
@@ -149,6 +155,8 @@ export type Role = 'follower' | 'preCandidate' | 'candidate' | 'leader';
 export const MAX_TERM_LEAP = 2 ** 32;
 
 /**
+ * Rejects a `term` that is more than MAX_TERM_LEAP ahead of `ownTerm`.
+ *
  * @param ownTerm the receiver's term for a request, or the request's term for a reply
  * @throws MalformedMessageError
  */

@@ -74,7 +74,10 @@ export class RaftNode {
     );
   }
 
-  /** Resolves when all loops have ended. Then consensus does not use the state machine any more. */
+  /**
+   * Stops consensus, and resolves when all loops have ended. After that, consensus no longer uses
+   * the state machine.
+   */
   async stop(): Promise<void> {
     this.#raft.stop();
     await this.#loops;
@@ -91,7 +94,10 @@ export class RaftNode {
     this.#raft.fail(error);
   }
 
-  /** Starts a task that nothing awaits. If it rejects, consensus fails. */
+  /**
+   * Starts a background task that nothing awaits. If the task rejects, consensus stops with that
+   * error.
+   */
   spawn(task: () => Promise<void>): void {
     this.#raft.spawn(task);
   }
@@ -108,16 +114,14 @@ export class RaftNode {
 
   /**
    * Call this repeatedly while `peer` belongs to a working cluster whose log has diverged from this
-   * member's log. Consensus eventually fails with DivergedError, unless this member has a leader of
-   * its own.
+   * member's log. Consensus eventually fails with DivergedError, unless this member has a leader in
+   * its own cluster.
    */
   onDivergedCluster(peer: MemberId): void {
     this.#raft.guard(() => onDivergedCluster(this.#raft, peer));
   }
 
-  /**
-   * Proposes a command to the leader: this member or another one. `done` is called exactly once.
-   */
+  /** Proposes a command to the leader, which may be this member. `done` is called exactly once. */
   propose(payload: Buffer, deadline: number, done: (outcome: ProposalOutcome) => void): void {
     this.#raft.waiting.addProposal({ payload, deadline, done });
     if (this.#raft.stopped) this.#raft.waiting.failAll();
@@ -127,8 +131,8 @@ export class RaftNode {
   /**
    * Calls `done` with an index that covers every write acknowledged before this call, or with null
    * if no leader confirmed the read in time. The index may not be committed yet, and a later leader
-   * may have a shorter log. Any entry of a later term also covers those writes, so the caller can
-   * stop waiting when such an entry is applied.
+   * may have a shorter log. The caller can therefore also stop waiting once an entry of a later
+   * term is applied, because all those writes come before such an entry.
    */
   readIndex(deadline: number, done: WaitingRead['done']): void {
     this.#raft.waiting.addRead({ deadline, done });
@@ -203,10 +207,10 @@ export class PeerReceiver implements PeerHandler {
   readonly forwardRequest = (args: ForwardedRequest) => this.#answer(answerForwardRequest, args);
 
   /**
-   * Resolves to null, for no reply, if the member has stopped. A MalformedMessageError is the
-   * sender's fault, and is passed on to the transport. It is thrown only before the message changes
-   * anything, because code that changes the state runs in Raft.guard. Every other error stops the
-   * member.
+   * If the member has stopped, resolves to null so that no reply is sent. A MalformedMessageError
+   * is the sender's fault, and is passed on to the transport. It is thrown only before the message
+   * changes anything, because code that changes the state runs in Raft.guard. Every other error
+   * stops the member.
    */
   async #answer<Args extends { readonly term: Term }, Reply>(
     answer: (raft: Raft, args: Args) => Promise<Reply | null>,

@@ -3,11 +3,11 @@ export interface RaftOptions {
   /** Interval of a leader's heartbeats. */
   readonly heartbeatIntervalMs: number;
   /**
-   * Minimum election timeout. Each election uses a random one from [electionTimeoutMs, 2 x
-   * electionTimeoutMs).
+   * The minimum election timeout. Each election uses a random timeout that is at least this value
+   * and less than twice this value.
    */
   readonly electionTimeoutMs: number;
-  /** How often the election loop and the heartbeat loop check what is due. */
+  /** How often the election loop and the heartbeat loop wake up to check their timeouts. */
   readonly pollIntervalMs: number;
   /** Elections begin with a pre-vote (thesis 9.6). */
   readonly preVote: boolean;
@@ -16,9 +16,9 @@ export interface RaftOptions {
   /** Number of applied entries that compaction keeps in memory for a follower that is down. */
   readonly snapshotCatchupEntries: number;
   /**
-   * A log that exceeds this size is compacted at once, to half of this size unless peers need more.
-   * This setting also limits the entries that wait for the state machine, and the log on disk: see
-   * compaction.ts.
+   * When the log in memory exceeds this size, it is compacted at once to half of this size, unless
+   * peers still need older entries. This setting also limits the size of the committed entries that
+   * are not applied yet, and the size of the log on disk (see compaction.ts).
    */
   readonly maxLogBytes: number;
   /**

@@ -34,7 +34,7 @@ export interface Loaded {
   readonly entries: readonly LogEntry[];
 }
 
-/** Written atomically. */
+/** A change to a RaftStore. All of its parts are written atomically. */
 export interface Change {
   readonly hardState?: HardState;
   /** Consecutive entries. They replace whatever the log held from the first entry's index on. */
@@ -86,7 +86,7 @@ export interface IncomingSnapshot {
 
 /** The replicated state machine. Only the applier calls apply and installSnapshot. */
 export interface StateMachine {
-  /** The last applied index when the member starts. */
+  /** The index of the last entry that had already been applied when the member started. */
   readonly lastApplied: LogIndex;
   /**
    * Whether clients are watching for changes. Any entry may affect them, so this member must learn
@@ -155,7 +155,7 @@ type PeerSender = {
   ) => ReturnType<PeerHandler[Rpc]>;
 };
 
-/** Everything that consensus uses from outside. */
+/** Everything that consensus needs from the rest of the program. */
 export interface RaftPorts {
   readonly clock: Clock;
   readonly random: Random;
@@ -191,7 +191,7 @@ export interface PeerClient {
   callPeer(peer: MemberId, request: PeerRequest, timeoutMs: number): Promise<PeerResponse | null>;
 }
 
-/** Handles the calls of PeerClient. Resolves to null for no response. */
+/** Handles the calls that peers make through PeerClient. Resolves to null to send no response. */
 export interface PeerCallHandler {
   callPeer(request: PeerRequest): Promise<PeerResponse | null>;
 }

@@ -3,7 +3,7 @@ import type { Raft } from './raft.js';
 
 /** Why this member cannot append proposals now, or null. */
 export function proposalRefusal(raft: Raft): Error | null {
-  // A leader that has lost its vote is about to step down. It accepts no proposals, because its
+  // A leader that is no longer a voter is about to step down. It accepts no proposals, because its
   // successor might not receive their entries.
   if (raft.role !== 'leader' || raft.transfer.active || !raft.isVoter) {
     return new NotLeaderError('this member does not accept proposals now');

@@ -61,9 +61,15 @@ export class Raft {
    * Highest index known to be committed. Invariant: lastApplied <= commitIndex <= log.lastIndex.
    */
   commitIndex: LogIndex;
-  /** The `replicatedIndex` in the latest message of a leader. */
+  /**
+   * The index through which all members have stored the log, according to the latest message from a
+   * leader.
+   */
   leaderReplicatedIndex: LogIndex = 0;
-  /** On a follower: the highest `leaderSavedIndex` in the messages of currentTerm. */
+  /**
+   * On a follower: the index through which the leader has reported its log to be on disk. It is the
+   * highest `leaderSavedIndex` received in currentTerm.
+   */
   leaderSavedIndex: LogIndex = 0;
   /** Highest index applied to the state machine. Only the applier changes it. */
   lastApplied: LogIndex;
@@ -104,7 +110,8 @@ export class Raft {
   /** The latest leader that this member has rejected because their logs have diverged. */
   divergedLeader: { readonly term: Term; readonly leaderId: MemberId } | null = null;
   /**
-   * When (clock, ms) this member learned of a diverged cluster. Reset when it has a leader again.
+   * When (clock, ms) this member learned of a diverged cluster. Reset to null when this member has
+   * a leader again.
    */
   divergedSince: number | null = null;
 
@@ -119,8 +126,8 @@ export class Raft {
    */
   readonly outgoingSnapshots = new Set<SnapshotMarker>();
   /**
-   * The highest `leaderSavedIndex` that this leader has sent. A follower may have committed through
-   * this index.
+   * The highest `leaderSavedIndex` that this leader has sent. A follower may have committed entries
+   * through this index on its own, before the leader did (follower-commit.ts).
    */
   announcedIndex: LogIndex = 0;
   readonly readRounds = new ReadRounds();
@@ -201,8 +208,8 @@ export class Raft {
   }
 
   /**
-   * Whether this member may start an election. Every voter may. A member may also do so if the
-   * entry that takes away its vote is not known to be committed yet, because that member may have
+   * Whether this member may start an election. Every voter may. So may a former voter, as long as
+   * it does not know that the entry that removed or demoted it is committed, because it may have
    * the only complete log. In that case its own vote does not count (thesis 4.2.2).
    */
   get mayCampaign(): boolean {
@@ -223,7 +230,7 @@ export class Raft {
     );
   }
 
-  /** All members have stored the log through this index, as far as this one knows. */
+  /** The index through which all members have stored the log, as far as this member knows. */
   get replicatedIndex(): LogIndex {
     if (this.role !== 'leader') return this.leaderReplicatedIndex;
     let index = this.commitIndex;
@@ -232,8 +239,8 @@ export class Raft {
   }
 
   /**
-   * On a leader: no member has committed an entry after this index in currentTerm. Linearizable
-   * reads wait for it.
+   * On a leader: the highest index that any member can have committed in currentTerm. Linearizable
+   * reads wait until this index is applied.
    */
   get readIndex(): LogIndex {
     return Math.max(this.commitIndex, this.announcedIndex);
@@ -290,7 +297,7 @@ export class Raft {
     this.#announceLeadership();
   }
 
-  /** Term and vote do not change in a pre-vote (thesis 9.6). */
+  /** Begins a pre-vote, which changes neither the term nor the vote (thesis 9.6). */
   becomePreCandidate(): void {
     this.#startCampaign('preCandidate');
   }
@@ -330,9 +337,9 @@ export class Raft {
   }
 
   /**
-   * Whether this leader knows of everything that was committed at least one election timeout ago.
-   * `hasFreshQuorum` is not enough, because a process that was suspended reads old replies as if
-   * they had just arrived.
+   * Whether this leader knows of every entry that was committed an election timeout ago or earlier.
+   * `hasFreshQuorum` does not prove this, because a process that resumes after a suspension reads
+   * old replies as if they had just arrived.
    */
   knowsRecentCommits(): boolean {
     if (this.role !== 'leader' || !this.hasCommittedInTerm()) return false;
@@ -363,7 +370,11 @@ export class Raft {
     );
   }
 
-  /** @param rangeMs the difference between the shortest and the longest timeout */
+  /**
+   * Chooses a new random election timeout.
+   *
+   * @param rangeMs the difference between the shortest and the longest timeout
+   */
   drawElectionTimeout(rangeMs = this.options.electionTimeoutMs): void {
     this.randomizedElectionTimeoutMs =
       this.options.electionTimeoutMs + this.ports.random.below(Math.max(1, Math.floor(rangeMs)));
@@ -489,8 +500,8 @@ export class Raft {
     this.advanceCommitIndex();
     this.raiseCommitIndex(committedWithLeader(this));
     this.commitAdvanced.notifyAll();
-    // A follower that commits by itself (follower-commit.ts) waits for the leader's disk too, so
-    // announce the new savedIndex.
+    // A follower that commits entries on its own (follower-commit.ts) must know that they are on
+    // the leader's disk too, so announce the new savedIndex.
     for (const progress of this.progress.values()) {
       if (progress.isAwaitingCommit) this.scheduleTurn();
     }
@@ -585,8 +596,9 @@ export class Raft {
 
   #onConfiguration(): void {
     if (this.role === 'leader') trackMembers(this, this.log.lastIndex, this.ports.clock.now());
-    // Tell all peers of the commit at once, because a client may have requested the change through
-    // any member, and a new member may ask any member about it.
+    // Make sure that all peers are told as soon as this change is committed. A client may have
+    // requested the change through any member, and a new member may ask any member about the
+    // change.
     for (const progress of this.progress.values()) progress.awaitCommit(this.log.lastIndex);
     const { voters, learners, outgoingVoters } = this.configuration;
     this.ports.logger.info(

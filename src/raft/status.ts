@@ -43,7 +43,7 @@ export class RaftStatus {
     return this.#raft.currentTerm;
   }
 
-  /** A member that has stopped keeps its last role. */
+  /** The role of this member. After the member has stopped, this remains its last role. */
   get role(): Role {
     return this.#raft.role;
   }
@@ -61,7 +61,11 @@ export class RaftStatus {
     return this.#raft.commitIndex;
   }
 
-  /** On the leader: followers may have committed through this index, beyond `commitIndex`. */
+  /**
+   * On the leader: the highest index that any member can have committed in this term. It can exceed
+   * `commitIndex`, because a follower may commit an entry before the leader does
+   * (follower-commit.ts).
+   */
   get readIndex(): LogIndex {
     return this.#raft.readIndex;
   }
@@ -105,14 +109,14 @@ export class RaftStatus {
     return this.#raft.peers;
   }
 
-  /** The peers that receive the log of this member. Empty unless it leads. */
+  /** The peers to which this member replicates its log. Empty unless this member is the leader. */
   get followers(): ReadonlyMap<MemberId, FollowerStatus> {
     return this.#raft.progress;
   }
 
   /**
-   * Reports whether a member stores entries in time. Only the leader can tell, so on any other
-   * member this method reports every member as unhealthy.
+   * Reports whether the member `id` stores new entries promptly. Only the leader can tell, so on
+   * any other member this method reports every member as unhealthy.
    */
   memberHealth(id: MemberId): FollowerHealth {
     return judgeHealth(this.#raft, id);
@@ -144,14 +148,17 @@ export class RaftStatus {
   }
 
   /**
-   * Whether this member is the leader and knows of everything that was committed at least one
-   * election timeout ago.
+   * Whether this member is the leader and knows of every entry that was committed an election
+   * timeout ago or earlier.
    */
   knowsRecentCommits(): boolean {
     return this.#raft.knowsRecentCommits();
   }
 
-  /** On the leader: the candidate that could take over soonest, or null if none can. */
+  /**
+   * On the leader: of the voters that `isCandidate` accepts, the one that could take over soonest,
+   * or null if none can.
+   */
   bestSuccessor(isCandidate: (voter: MemberId) => boolean): MemberId | null {
     return bestSuccessor(this.#raft, isCandidate);
   }

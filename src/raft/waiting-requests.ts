@@ -37,7 +37,8 @@ export class WaitingRequests {
   #proposals: WaitingProposal[] = [];
   #reads: WaitingRead[] = [];
   /**
-   * When (clock, ms) the next message to the leader may be sent, after the leader has rejected one.
+   * After the leader has rejected a message, no further message is sent to it before this time
+   * (clock, ms).
    */
   backoffUntil = -Infinity;
 

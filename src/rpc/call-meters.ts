@@ -5,7 +5,7 @@ import { Status } from './status.js';
 /** The values of the label `grpc_type`. */
 export type CallKind = 'unary' | 'server_stream' | 'bidi_stream';
 
-/** The buckets of Go's gRPC servers, in seconds. */
+/** The same histogram buckets as gRPC servers in Go use, in seconds. */
 const HANDLING_BOUNDS = [0.005, 0.01, 0.025, 0.05, 0.1, 0.25, 0.5, 1, 2.5, 5, 10];
 
 /** Counts the calls of one method. `begin` and `end` are called once for each call. */

@@ -29,8 +29,8 @@ export interface Credentials {
   readonly user: string;
   /**
    * The revision of users and roles at the time when the user was authenticated. If users or roles
-   * have changed since then, the command is rejected. Null stands for the current revision at the
-   * time when the request is proposed.
+   * have changed since then, the command is rejected. If null, the revision that is current when
+   * the request is proposed is used.
    */
   readonly revision: number | null;
   /**
@@ -55,7 +55,8 @@ export interface CallBudget {
   /** False if the client already holds too much memory, and so may not create another watch. */
   readonly mayGrow: boolean;
   /**
-   * Reports that the caller has valid credentials. Until then its connection gets little memory.
+   * Reports that the caller has valid credentials. Until this is called, the caller's connection
+   * may use only a little memory.
    *
    * @param user empty if no credentials are required
    */
@@ -70,14 +71,15 @@ export interface CallBudget {
   /** Calls `run` later, when there may be room again, unless the call has been cancelled. */
   whenRoom(run: () => void): void;
   /**
-   * Returns a function that passes its argument to `callback`. If the call is cancelled first,
-   * `callback` is called at once with undefined, and is then released. Supports only one wait at a
+   * Wraps `callback` so that it does not outlive the call. The returned function passes its
+   * argument to `callback`. If the call is cancelled first, `callback` is called at once with
+   * undefined, and the reference to it is dropped. Only one wrapped callback can be pending at a
    * time.
    */
   untilCancelled<T>(callback: (value: T | undefined) => void): (value: T) => void;
 }
 
-/** For the requests that a member makes itself. */
+/** The budget for requests that come from the member itself, not from a client. */
 export const MEMBER_BUDGET: CallBudget = {
   owner: MEMBER,
   isCancelled: false,
@@ -109,11 +111,11 @@ export interface RequestProgress {
  * The properties of a call. The gRPC server, the JSON gateway and LocalCall implement it.
  */
 export interface CallContext extends RequestProgress {
-  /** First value of a metadata key, lower case, or undefined. */
+  /** Returns the first value of a metadata key, or undefined. `key` must be in lower case. */
   metadata(key: string): string | undefined;
   /** Common name of the client's verified certificate; null without one. */
   readonly peerCommonName: string | null;
-  /** The verified certificate of a member, on the peer port. */
+  /** For a call on the peer port: the verified certificate of the calling member. */
   readonly peerCertificate?: PeerCertificate | null;
   /**
    * Where the call comes from: `10.0.0.7:51234`, `@` over a unix socket, `local` for callers in
@@ -124,7 +126,9 @@ export interface CallContext extends RequestProgress {
   readonly remainingMs: number;
   /** How long the call waited in its connection before the member read it. */
   readonly unreadMs?: number;
-  /** Whether many other calls of the connection waited with it. */
+  /**
+   * Whether many other calls on the same connection were waiting to be read along with this one.
+   */
   readonly isFlooding?: boolean;
   /**
    * The authenticated user, or null if the caller is not authenticated. While authentication is
@@ -135,7 +139,7 @@ export interface CallContext extends RequestProgress {
   readonly budget: CallBudget;
   /** Set while the call is traced. Called with the name of each step. */
   onStep?: (step: string) => void;
-  /** For watch streams: why no watch may be created. */
+  /** For watch streams: if set, every request to create a watch is denied with this status. */
   denial?: CallStatus | null;
   /** For watch streams: called for each watch that is denied. */
   onDenied?: (
@@ -160,8 +164,8 @@ export interface UnaryContext extends CallContext {
 export type UnaryReply = (failure: CallStatus | null, response?: Uint8Array) => void;
 
 /**
- * Handles an encoded request. It takes a callback instead of returning a promise because the hot
- * methods use it. For other methods, see api/services/handler.ts.
+ * Handles an encoded request. It takes a callback instead of returning a promise to keep the most
+ * frequently called methods fast. For the handlers of other methods, see api/services/handler.ts.
  */
 export type UnaryHandler = (request: Buffer, context: UnaryContext, reply: UnaryReply) => void;
 
@@ -198,12 +202,12 @@ export interface StreamListener {
 
 export type StreamHandler = (stream: ServerStream, context: CallContext) => StreamListener;
 
-/** A gRPC service by full method path, such as `/etcdserverpb.KV/Put`. */
+/** The handlers of a gRPC service, keyed by full method path, such as `/etcdserverpb.KV/Put`. */
 export interface ServiceTable {
   readonly unary: ReadonlyMap<string, UnaryHandler>;
   readonly streams: ReadonlyMap<string, StreamHandler>;
   /**
-   * Checks the credentials of a call whose request is not complete yet, and calls
+   * Checks the credentials of a call whose request has not fully arrived yet, and calls
    * `onAuthenticated` if they are valid. Returns a function that cancels the check.
    */
   readonly authenticate?: (context: UnaryContext) => () => void;

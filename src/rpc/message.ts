@@ -33,7 +33,7 @@ export interface Field {
     | 'enum'
     | 'message';
   readonly isRepeated?: boolean;
-  /** The property of the oneof that the field belongs to. */
+  /** If the field belongs to a oneof, the name of the TypeScript property that holds that oneof. */
   readonly oneof?: string;
   /** Whether the TypeScript type of the integer is bigint. */
   readonly isBig?: boolean;
@@ -69,8 +69,8 @@ interface MessageDefinition<T> {
   /** The full name: `etcdserverpb.PutRequest`. */
   readonly name: string;
   /**
-   * In the order of the proto file. A function, since a message may refer to message types that are
-   * defined later.
+   * Returns the fields in the order of the proto file. This is a function because a message may
+   * refer to message types that are defined later.
    */
   fields(): readonly Field[];
   /** Reads the remaining fields of the current message. */

@@ -17,8 +17,8 @@ export class ReceiveLimit {
   }
 
   /**
-   * The status for a message that is too large, with the text of Go's gRPC; null if it is small
-   * enough.
+   * Returns the status with which a message that is too large is refused, or null if the message is
+   * small enough. The error text is the same as in gRPC for Go.
    */
   refusalOf(message: Uint8Array): CallStatus | null {
     return this.refusalOfLength(message.length);

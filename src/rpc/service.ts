@@ -34,7 +34,7 @@ export interface Method<Request = unknown, Response = unknown> extends Required<
   readonly response: MessageType<Response>;
   /** The client can send several requests in one call. */
   readonly clientStreams: boolean;
-  /** The server can send several responses: call it with `receive`. */
+  /** The server can send several responses. A client calls such a method with `receive`. */
   readonly serverStreams: boolean;
 }
 

@@ -21,14 +21,14 @@ export const Status = {
 
 export type Status = (typeof Status)[keyof typeof Status];
 
-/** For example `PERMISSION_DENIED` for 7. */
+/** The name of each status code, for example `PERMISSION_DENIED` for 7. */
 export const STATUS_NAMES: ReadonlyMap<number, string> = new Map(
   Object.entries(Status).map(([name, code]) => [code, name]),
 );
 
 /**
- * Texts by which clients recognise etcd's errors. Members must send exactly these: see
- * `src/api/errors.ts` for all others.
+ * The error texts by which clients recognise etcd's errors, so members must send exactly these
+ * texts. The texts of all other errors are in `src/api/errors.ts`.
  */
 export const EtcdError = {
   noLeader: 'etcdserver: no leader',

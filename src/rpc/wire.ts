@@ -19,8 +19,9 @@ const TWO_TO_32 = 2 ** 32;
  */
 const MAX_DEPTH = 512;
 /**
- * The default limit for the items in a message. It exceeds the number of items that fit into
- * memory, but V8 still stores it as a small integer.
+ * The default limit on the number of items in a message, which in effect means no limit. That many
+ * items would not fit into memory, yet the number is low enough for V8 to store it as a small
+ * integer.
  */
 const ANY_ITEMS = 2 ** 30 - 1;
 
@@ -88,7 +89,7 @@ export class WireReader {
   tag(message: string): number {
     if (this.#position < this.#end) {
       const byte = this.#bytes[this.#position] as number;
-      // Fields 1 to 15 take one byte.
+      // The tags of fields 1 to 15 take one byte.
       if (byte < 0x80 && byte >= 8 && (byte & 7) !== END_GROUP) {
         this.#position++;
         return byte;
@@ -111,7 +112,10 @@ export class WireReader {
     return fieldTag(field, wireType);
   }
 
-  /** Reads a 64-bit integer. Returns the nearest safe integer. */
+  /**
+   * Reads a 64-bit integer as a number. A value outside the range of safe integers is clamped to
+   * that range.
+   */
   int53(): number {
     if (this.#position < this.#end) {
       const byte = this.#bytes[this.#position] as number;
@@ -326,7 +330,8 @@ const SPARE_BYTES = 64;
 
 /**
  * Encodes one message, field by field. As in proto3, zero and empty values are omitted unless
- * `isPresent` is set, for fields whose presence has a meaning. `undefined` is always omitted.
+ * `isPresent` is set. Set it for fields whose mere presence has a meaning. `undefined` is always
+ * omitted.
  */
 export class WireWriter {
   #bytes = Buffer.allocUnsafe(INITIAL_CAPACITY);

@@ -15,7 +15,10 @@ import { within } from '../net/within.js';
  */
 const NAME_WAIT_MS = 1_000;
 
-/** The result of the last lookup of each name. It is used while the next lookup is slow. */
+/**
+ * The result of the last DNS lookup of each name. It is used if a new lookup does not finish within
+ * NAME_WAIT_MS.
+ */
 const lastResults = new LRUCache<string, readonly string[]>({ max: 1_000, ttl: 60_000 });
 
 /** The address of a replica. */
@@ -25,8 +28,8 @@ export interface Discovered extends HostPort {
 }
 
 /**
- * Resolves each entry to all its addresses. A name without an address is kept unresolved, because
- * it stands for a replica that does not answer.
+ * Resolves each entry to all its addresses. A name that resolves to no address stays in the result
+ * as it is, so that it counts as a replica that does not answer.
  *
  * @param entries returns `host:port` or URLs
  * @param own the peer URL that this replica listens on
@@ -48,7 +51,8 @@ export async function discoverAddresses(
   const resolve = async (entry: string): Promise<Discovered[]> => {
     const at = parseAddress('discover', entry, own.isSecure);
     const all = at.socketPath === null ? await lookUp(at.host) : [];
-    // A replica with addresses of both families may listen on only one of them.
+    // Prefer addresses of the same family (IPv4 or IPv6) as this replica's own, because a replica
+    // that has addresses of both families may listen on only one of them.
     const preferred = all.filter((address) => isIP(address) === (isIP(own.host) || 4));
     const hosts = preferred.length > 0 ? preferred : all;
     const places = hosts.length > 0 ? hosts.map((host) => withHost(at, host)) : [at];
@@ -62,8 +66,9 @@ export async function discoverAddresses(
 }
 
 /**
- * The address at which the other replicas reach this machine: the source address of its route to
- * them, or else its only address. Null if that cannot be known yet.
+ * The address at which the other replicas reach this machine. This is the source address of the
+ * route to them. If there is no route and the machine has only one address, it is that address.
+ * Otherwise the result is null, because the address is not known yet.
  */
 export async function ownAddress(replicas: readonly HostPort[]): Promise<string | null> {
   const routed = await routedAddress(replicas);
@@ -79,7 +84,8 @@ export async function ownAddress(replicas: readonly HostPort[]): Promise<string 
 
 /** The address from which this machine reaches the other replicas. Null if there is no route. */
 export async function routedAddress(replicas: readonly HostPort[]): Promise<string | null> {
-  // The name of this machine often resolves to a loopback address here, but not elsewhere.
+  // Prefer a replica that is not at a loopback address. This machine often resolves its own name to
+  // a loopback address, which other machines cannot use to reach it.
   const remote = replicas.filter(({ host }) => !isLoopback(host));
   const target = (remote.length > 0 ? remote : replicas).find(({ host }) => isIP(host) !== 0);
   if (!target) return null;

@@ -12,8 +12,9 @@ import type { MemberMarker } from '../storage/member-store.js';
 import { SET_ASIDE, setAside } from '../storage/set-aside.js';
 
 /**
- * The ids with which a member will start: from its data directory or, without data, from the
- * configuration. Null for a replica without data, because it gets its ids when it joins.
+ * Returns the ids with which a member will start. They come from its data directory, or from the
+ * configuration if it has no data. Returns null for a replica without data, because it gets its ids
+ * when it joins.
  * @throws ConfigError, NewerFormatError, DamageError
  */
 export async function identityAtStart(
@@ -69,8 +70,8 @@ export function dataFolders(config: ServerConfig, logger: Logger): DataFolders {
     },
     discard: () => setAside(config, false),
     async archive(suffix) {
-      // Rename the `set-aside` folder of the data directory last. After a crash, its presence shows
-      // that the work is not finished.
+      // Rename the `set-aside` folder of the data directory last. If a crash interrupts this loop,
+      // that folder then still exists and shows that the archiving is not finished.
       for (const directory of [walDir ?? dataDir, dataDir]) {
         if (!existsSync(join(directory, SET_ASIDE))) continue;
         await renameFile(join(directory, SET_ASIDE), join(directory, OTHER_CLUSTER + suffix));

@@ -16,7 +16,8 @@ export const TRANSPORT = { component: 'transport' };
 export type Setup = Readonly<Awaited<ReturnType<typeof readKeys>>>;
 
 /**
- * The keys are read only once, even if a replica joins again, because they may come from pipes.
+ * Reads the certificates, keys and secrets of the process. This happens only once, even if a
+ * replica joins its cluster again, because the files may be pipes that cannot be read twice.
  *
  * @throws ConfigError, TlsFileError
  */

@@ -155,8 +155,9 @@ export function requireDescriptors(): void {
 }
 
 /**
- * Limits connections by file descriptors and by heap size, because idle connections are not charged
- * to the memory budget.
+ * Limits the number of connections according to the available file descriptors and the heap size.
+ * The heap size matters here because idle connections use memory that is not charged to the memory
+ * budget.
  */
 export function connectionLimits() {
   const limits = connectionLimitsOfProcess();

@@ -147,7 +147,8 @@ function peerListenUrls({ listenPeerUrls }: ServerConfig, member: Member): reado
 function mayBeAbsent(member: Member, peer: bigint): boolean {
   const members = member.members();
   const record = members.find(({ id }) => id === peer);
-  // This member has not yet applied the entry that adds the peer.
+  // The peer is unknown if this member has not yet applied the entry that adds it. Its absence is
+  // then expected only in a self-managed cluster.
   if (!record) return members.some(({ management }) => management);
   const { isLearner, management, incarnation } = record;
   return isLearner && !!management && (management.isStopping || !incarnation);

@@ -29,13 +29,16 @@ const NO_ADDRESS =
 /** How a process finds the other processes of its cluster, and calls them outside of consensus. */
 export class PeerNetwork implements Network {
   /**
-   * Null at first if the options show no need for TLS. It is set later if the member's stored data
-   * show that its peers use TLS.
+   * The TLS settings for peers. Null at first if the options do not call for TLS. It is set later
+   * if the member's stored data show that its peers use TLS.
    */
   tls: Setup['peerTls'];
   readonly #ask;
   #discovered: readonly Discovered[] = [];
-  /** The address that the process advertises, unless the options name one. */
+  /**
+   * The automatically detected address that this process advertises. Null if the options name an
+   * address.
+   */
   #derivedHost: string | null = null;
 
   /** @param entries returns the entries of `--join` */
@@ -112,7 +115,8 @@ export class PeerNetwork implements Network {
 
   async #awaitAddress(waiting: Waiting, signal: AbortSignal): Promise<string> {
     for (;;) {
-      // Discovery errors are ignored here, because the surveys that follow report them.
+      // Ignore discovery errors here. Discovery runs again when the replica surveys the other
+      // replicas, and its errors are reported then.
       const address = await ownAddress(await this.#find(signal).catch(() => []));
       signal.throwIfAborted();
       if (address !== null) return address;

@@ -144,8 +144,8 @@ async function openTracing({ config, resources }: Startup, logger: Logger) {
 }
 
 /**
- * Resolves when clients can be served: when the member is ready, or when it has data but no leader
- * for some time. Never resolves after `stop`.
+ * Resolves when clients can be served: when the member is ready, or when it has data but still no
+ * leader after MAX_READY_WAIT_MS. Never resolves after `stop`.
  */
 async function untilServing(member: Member, ready: Promise<void>, logger: Logger): Promise<void> {
   let isReady = false;
@@ -156,7 +156,7 @@ async function untilServing(member: Member, ready: Promise<void>, logger: Logger
   if (!isReady) logger.warn({}, 'no leader, serving only status and serializable reads');
 }
 
-/** Never resolves if the member stops first. */
+/** Resolves once `isReached` returns true. Never resolves if the member stops first. */
 async function until(member: Member, isReached: () => boolean | Promise<boolean>): Promise<void> {
   while (!member.isStopped) {
     if (await isReached()) return;

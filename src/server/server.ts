@@ -28,8 +28,9 @@ import { Waiting } from './waiting.js';
 /** The current member of a process. The daemon and embedded nodes both use this interface. */
 export interface Server extends Served {
   /**
-   * Shuts down gracefully: hands over leadership and vote, waits up to `--shutdown-grace` for
-   * requests in progress, and closes the data directory. Can be called several times.
+   * Shuts down gracefully: hands over its leadership and its place as a voter to other members,
+   * waits up to `--shutdown-grace` for requests in progress, and closes the data directory. Can be
+   * called several times.
    */
   stop(): Promise<void>;
 }
@@ -55,8 +56,8 @@ export async function startServer(
     await assertCanListen(url, hooks.signal);
   }
 
-  // All members that this process runs over time share this object, so that they see a reloaded
-  // value of --voters.
+  // This process may run several members one after another. They all share this object, so that
+  // each sees the latest reloaded value of --voters.
   const selfManagement = config.selfManagement && { ...config.selfManagement };
   if (selfManagement) await finishSettingAside(config);
   const readJoin = async () => {
@@ -103,7 +104,7 @@ export async function startServer(
 async function openSite(startup: Startup, signal: AbortSignal): Promise<Site<Served>> {
   const { config, logger, resources } = startup;
   const { dataDir, walDir, restoreFrom, backups, backupKeyFile } = config;
-  // If the disk is full, garbage is removed first.
+  // If the disk is full, try to make room by removing unneeded files before waiting for free space.
   const makeRoom = async () => !(await hasData(dataDir)) || removeGarbage(dataDir, walDir, logger);
   for (const path of listDirectories(config)) {
     await waitForDiskSpace(path, logger, signal, makeRoom);

@@ -27,15 +27,16 @@ export interface ServerHooks {
    */
   readonly firstRevision?: () => number;
   /**
-   * Called after a repair or a change of the address, and when a replica has joined its cluster
-   * again. `Server.member`, `tables` and `ready` then belong to a new member.
+   * Called when the process has replaced its member: after a repair, after a change of its address,
+   * or after the replica has joined its cluster again. `Server.member`, `tables` and `ready` then
+   * belong to a new member.
    */
   readonly onRejoined?: () => void;
 }
 
 /**
- * What the steps of one start of a member share. Its `config` has the address of this machine in
- * the advertised URLs.
+ * The state that is shared by all steps of starting a member. In its `config`, the advertised URLs
+ * already contain the address of this machine.
  */
 export interface Startup extends ServerHooks, Setup {
   readonly resources: Resources;

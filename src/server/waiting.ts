@@ -18,9 +18,9 @@ const REPORT_INTERVAL_MS = 10_000;
 const STARTING = 'the member is starting';
 
 /**
- * The ports of a process that is not a member yet, and the reason why it waits. The client ports do
- * not speak gRPC, so that clients choose another endpoint. Each method that opens ports may be
- * called more than once, and may throw ListenError.
+ * Holds the open ports of a process that is not a member yet, and the reason why the process is
+ * still waiting. Its client ports serve only HTTP and not gRPC, so that clients choose another
+ * endpoint. Each method that opens ports may be called more than once, and may throw ListenError.
  */
 export class Waiting implements WaitingPorts {
   #reason = STARTING;

@@ -22,7 +22,10 @@ export function seal(value: Buffer, keyChecksum = 0): Buffer {
   return sealed;
 }
 
-/** A view into `sealed`, or null when the checksum is wrong. */
+/**
+ * Verifies the checksum that `seal` appended. Returns the value as a view into `sealed`, or null if
+ * the checksum is wrong.
+ */
 export function unseal(sealed: Buffer, keyChecksum = 0): Buffer | null {
   if (sealed.length < CHECKSUM_BYTES) return null;
   const value = sealed.subarray(0, -CHECKSUM_BYTES);

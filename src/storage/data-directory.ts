@@ -7,7 +7,10 @@ import { LogElsewhereError } from './errors.js';
 import { errorCode, exists, nullIfMissing } from './files.js';
 import { type MemberMarker, readMemberMarker } from './member-store.js';
 
-/** Null when no member has started in the directory. @throws StorageError if it cannot be read */
+/**
+ * Returns the identity stored in the directory, or null if no member has started there.
+ * @throws StorageError if it cannot be read
+ */
 export async function storedIdentity(path: string): Promise<MemberMarker | null> {
   try {
     const marker = await readMemberMarker({

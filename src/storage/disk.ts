@@ -26,7 +26,7 @@ export function kvDatabase(generation: number): string {
 export const KV_DATABASES = [kvDatabase(0), kvDatabase(1)];
 export const DATABASES = [...KV_DATABASES, ...RAFT_DATABASES];
 
-/** See Database.compact. */
+/** The maximum size of the range that one call of Database.compact rewrites. */
 export const PART_BYTES = 16 * 1024 * 1024;
 
 /** The file that records that damage was found in a database. It is removed with the database. */
@@ -69,7 +69,7 @@ export interface Database {
   /**
    * Rewrites a range of at most PART_BYTES to drop its deleted and replaced values. A value is kept
    * if an open view was taken before the value was deleted or replaced. Reads and writes continue
-   * meanwhile. Neither bound may be the key of a record.
+   * meanwhile. Neither bound of the range may be the key of an existing record.
    */
   compact(range: ScanRange): Promise<void>;
   /** An estimate of the temporary disk space that `writeTables` or `compact` would need now. */
@@ -81,12 +81,15 @@ export interface Database {
 export interface DatabaseView {
   /** Like Database.get, but reads the data as they were when the view was taken. */
   get(key: Buffer): Buffer | undefined;
-  /** Pages of pairs in key order. */
+  /** Yields the key-value pairs of the range in key order, a page at a time. */
   pages(range: ScanRange): AsyncIterable<readonly (readonly [Buffer, Buffer])[]>;
   close(): Promise<void>;
 }
 
-/** The part of a write-ahead log from its first incomplete or damaged batch on. */
+/**
+ * The unreadable end of a write-ahead log. It begins with the first batch that is incomplete or
+ * damaged.
+ */
 export interface UnreadableEnd {
   readonly path: string;
   readonly offset: number;
@@ -98,8 +101,8 @@ export interface UnreadableEnd {
 
 /**
  * The data directory of one member, which holds databases and small files by name. A crash may
- * leave a database that can only be removed, not opened. This can happen if the crash comes after a
- * call of `remove`, or between the creation of a database and its first write.
+ * leave a database that can only be removed, not opened. This can happen if the crash comes after
+ * `remove` was called, or between the creation of a database and its first write.
  */
 export interface Disk {
   /** The path of the directory, for use in messages. */

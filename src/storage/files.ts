@@ -42,9 +42,9 @@ const POLL_MS = 1_000;
 const POLLS_PER_LOG_LINE = 60;
 
 /**
- * Resolves when the disk has enough free space to start. This lets a member that stopped because of
- * a full disk, and was restarted automatically, continue once space is available. Rejects with the
- * reason of `signal`.
+ * Resolves when the disk has enough free space for the member to start. A member that stopped
+ * because of a full disk may be restarted automatically, and then waits here until space is
+ * available. If `signal` is aborted, rejects with its reason.
  *
  * @param makeRoom called before each wait, until it resolves to true
  */

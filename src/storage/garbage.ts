@@ -8,8 +8,8 @@ import { RaftStoreOnDisk } from './raft-store.js';
 /**
  * Removes files that an earlier process left in a data directory and that the member does not need:
  * obsolete files of LevelDB, a snapshot that was not installed, and the unused log database.
- * Opening the databases also removes these files, but needs free space. Resolves to false if the
- * disk is too full for a part of the work.
+ * Opening the databases also removes these files, but needs free space. Resolves to false if some
+ * files could not be removed because the disk is too full.
  *
  * @throws DirectoryLockedError, DamageError
  */

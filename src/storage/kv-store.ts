@@ -16,11 +16,12 @@ import { DamageError } from './errors.js';
  *
  * Every value has a checksum, which reveals changed bytes. However, LevelDB also silently skips
  * damaged batches and blocks, so records can go missing or older ones can reappear. Every batch
- * therefore contains a sum over the records of each table (4 bytes each, big-endian), and every
- * scan compares that sum with what it has read.
+ * therefore also stores, for each table, a sum of the checksums of all its records (4 bytes per
+ * table, big-endian), and every scan compares that sum with what it has read.
  *
- * All other tables sort after the newest revisions. A new LevelDB file therefore does not overlap
- * the files with older revisions, and LevelDB does not have to rewrite them.
+ * The table `revision` comes first, so the keys of all other tables sort right after the newest
+ * revisions. The key range of a new LevelDB file therefore does not overlap the files with older
+ * revisions, and LevelDB does not have to rewrite those files.
  */
 export const TABLES: readonly Table[] = [
   'revision',
@@ -34,8 +35,8 @@ export const TABLES: readonly Table[] = [
 const SUMS_KEY = Buffer.of(0xfe);
 const SUM_BYTES = 4;
 /**
- * The offset of the sum of the table `upload`. Release 0.2.0 lacks that table, so the sum is stored
- * and sent only if it is not 0.
+ * The offset at which the stored sums hold the sum of the table `upload`. Release 0.2.0 lacks that
+ * table, so this sum is stored and sent only if it is not 0.
  */
 const UPLOAD_SUM_AT = TABLES.indexOf('upload') * SUM_BYTES;
 
@@ -133,7 +134,10 @@ export interface RevisionPart {
   readonly compact: () => Promise<void>;
 }
 
-/** A position is a revision as one number: `main`, followed by the 32 bits of `sub`. */
+/**
+ * Converts a position to a revision. A position encodes a revision as one number, with `sub` in the
+ * low 32 bits and `main` in the bits above.
+ */
 function revisionAt(position: bigint): Revision {
   return { main: Number(position >> 32n), sub: Number(BigInt.asUintN(32, position)) };
 }
@@ -186,7 +190,7 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
     }
   }
 
-  /** Shows all completed writes. The caller closes it. */
+  /** Returns a view that includes all completed writes. The caller must close it. */
   view(): KvView {
     return new KvView(this.path, this.source.snapshot());
   }
@@ -202,8 +206,8 @@ export class KvStoreOnDisk extends KvReader<Database> implements KvStore {
   }
 
   /**
-   * Divides the revisions up to and including `last` into parts. Each part is measured when the
-   * caller asks for it.
+   * Divides the revisions up to and including `last` into parts that can be compacted separately.
+   * The size of each part is measured only when the iteration reaches it.
    */
   async *revisionParts(last: number): AsyncIterable<RevisionPart> {
     const end = BigInt(last + 1) << 32n;

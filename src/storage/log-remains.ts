@@ -7,8 +7,8 @@ import { chunksAfter } from './raft-chunks.js';
 import { readCheckpoint, readState } from './raft-store.js';
 
 /**
- * Reads the readable part of a log that may be damaged. Opening the log discards the rest, so use
- * this class on a copy.
+ * Reads the readable part of a log that may be damaged. Opening the log permanently discards the
+ * unreadable part, so use this class only on a copy of the data.
  */
 export class LogRemains {
   private constructor(

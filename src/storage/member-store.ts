@@ -21,7 +21,10 @@ export interface MemberMarker {
   readonly clusterId: bigint;
   /** True once both databases have been created. Until then, each start creates them again. */
   readonly created: boolean;
-  /** A restore has begun, and is not complete. No member may start, not even a new one. */
+  /**
+   * Set while a restore has begun but is not complete. No member may start in the directory then,
+   * not even a new one.
+   */
   readonly restoring?: true;
   readonly forced?: ForcedMark;
 }
@@ -45,7 +48,7 @@ interface ForcedMark {
 type MarkerDisk = Pick<Disk, 'path' | 'readFile'>;
 
 /**
- * Null when the directory has never had a member.
+ * Reads MEMBER_FILE. Resolves to null if the directory has never had a member.
  * @throws NewerFormatError, DamageError, IncompleteRestoreError
  */
 export async function readMemberMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
@@ -85,12 +88,12 @@ export function writeMemberMarker(disk: Disk, marker: MemberMarker): Promise<voi
 export interface NewMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
-  /** Where its log begins. */
+  /** The marker at which the member's log begins. */
   readonly snapshot: SnapshotMarker;
   readonly knownMembers: readonly KnownMember[];
   /**
-   * Whether the data come from a backup. If so, only another restore may use the directory after a
-   * crash during its creation.
+   * Whether the data come from a backup. If they do and a crash interrupts the creation of the
+   * databases, the directory can afterwards be used only for another restore.
    */
   readonly isRestored?: boolean;
   /**

@@ -40,8 +40,8 @@ interface Chunk {
  * The chunks of the log on disk. Collects changes, and converts them to the operations of one
  * batch.
  *
- * Invariant: `sum` covers exactly the chunks in #chunks. These are what the disk holds once the
- * operations from `takeOperations` are written.
+ * Invariant: `sum` covers exactly the chunks in #chunks. The disk holds exactly these chunks once
+ * the operations from `takeOperations` are written.
  */
 export class RaftChunks {
   /**
@@ -96,7 +96,7 @@ export class RaftChunks {
   /**
    * Switches to an empty database, and copies the chunks that end after `index` to it. All earlier
    * operations must already be written. Reads one chunk at a time, and yields the operation that
-   * copies it. `sum` is valid again after the last one.
+   * copies it. `sum` is valid again after the last operation has been yielded.
    *
    * @throws CorruptRecordError
    */

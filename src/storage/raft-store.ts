@@ -34,9 +34,9 @@ const HISTORY_KEY = Buffer.from('t');
 
 /**
  * If its write-ahead log is missing or truncated, LevelDB silently reverts to an earlier state. To
- * detect this, a file in the data directory records the minimum number of writes that the log must
- * have. The file is replaced before a change of term, vote, incarnation or generation is
- * acknowledged, and when the store is closed. Replacing it for every entry would cost too much
+ * detect this, the checkpoint file in the data directory records how many writes the database must
+ * at least contain. The file is replaced before a change of term, vote, incarnation or generation
+ * is acknowledged, and when the store is closed. Replacing it for every entry would cost too much
  * (docs/decisions/0003). The file also names the database that holds the log.
  */
 export const CHECKPOINT_FILE = 'log.meta';
@@ -47,7 +47,7 @@ interface Checkpoint extends Pick<LogState, 'serial' | 'writes'> {
 /** A compaction replaces the database if that frees at least this many bytes. */
 const MIN_FREED_BYTES = 4 * 1024 * 1024;
 
-/** Enough for a LogState with more than 100 members. */
+/** An upper limit on the size of an encoded LogState. It is enough for more than 100 members. */
 const MAX_STATE_BYTES = 1024;
 
 /**
@@ -74,7 +74,7 @@ export type KnownMember = Pick<Member, 'id' | 'name' | 'peerURLs' | 'clientURLs'
 type RareState = Omit<LogState, 'lastIndex' | 'writes' | 'chunkSum'>;
 
 interface Write {
-  /** Adds its operations to the next batch. */
+  /** Adds the operations of this write to the next batch. */
   readonly stage?: (operations: BatchOperation[]) => void;
   readonly sizeBytes?: number;
   readonly needsCheckpoint?: boolean;
@@ -92,13 +92,14 @@ interface Pending {
 }
 
 /**
- * Raft log, term and vote in a LevelDB database. Changes that arrive while a write is in flight
- * share the next one: a synced batch with one chunk of entries and one state record (group commit).
+ * Stores the Raft log, the term and the vote in a LevelDB database. Changes that arrive while a
+ * write is in flight share the next write, which is one synced batch with one chunk of entries and
+ * one state record (group commit).
  *
  * A compaction deletes no keys, because LevelDB would then rewrite its files while writes wait.
  * Instead, it copies the few remaining entries to a new database, and removes the old one as a
- * whole. As a result, the log rarely fills LevelDB's write buffer, and is written only once
- * (docs/decisions/0028).
+ * whole. As a result, the log rarely fills LevelDB's write buffer, so LevelDB writes each entry to
+ * disk only once (docs/decisions/0028).
  *
  * Invariant: changes reach the disk in the order of the calls, and none resolves before its batch
  * is synced. The checkpoint names a database with all changes that have resolved, and never counts
@@ -107,8 +108,8 @@ interface Pending {
 export class RaftStoreOnDisk implements RaftStore {
   readonly #chunks: RaftChunks;
   /**
-   * The state, including changes that are not on disk yet. It is copied on each change, so it omits
-   * the fields that change with every entry.
+   * The state, including changes that are not on disk yet. It omits the fields that change with
+   * every entry, because each change copies this object.
    */
   #state: RareState;
   #lastIndex: LogIndex;
@@ -163,7 +164,7 @@ export class RaftStoreOnDisk implements RaftStore {
   }
 
   /**
-   * Call load() next.
+   * Opens the store. The caller must call load() next.
    *
    * @param minFreedBytes see MIN_FREED_BYTES
    * @throws DamageError, LogElsewhereError
@@ -217,7 +218,7 @@ export class RaftStoreOnDisk implements RaftStore {
     const stored = await this.#chunks.load().catch((thrown: unknown) => {
       throw thrown instanceof CorruptRecordError ? new DamageError(path, thrown.message) : thrown;
     });
-    // Compacted entries stay until the database is replaced.
+    // Skip compacted entries, which stay in the database until it is replaced.
     const entries = stored.filter((entry) => entry.index > index);
     const { chunkSum, lastIndex } = this.opened;
     if (this.#chunks.sum !== chunkSum || index + entries.length !== lastIndex) {
@@ -240,7 +241,7 @@ export class RaftStoreOnDisk implements RaftStore {
     return { hardState, snapshot, entries };
   }
 
-  /** See kvDatabase. */
+  /** The generation of the key space, which determines the name of its database. See kvDatabase. */
   get generation(): number {
     return this.#state.generation;
   }
@@ -255,7 +256,9 @@ export class RaftStoreOnDisk implements RaftStore {
     return this.#enqueue({ needsCheckpoint: true });
   }
 
-  /** The id is 0 until `saveTimeline` is called. */
+  /**
+   * The stored timeline of the cluster (see Timeline). Its id is 0 until `saveTimeline` is called.
+   */
   get timeline(): { readonly id: bigint; readonly origin: bigint } {
     return { id: this.#state.timelineId, origin: this.#state.timelineOrigin };
   }
@@ -294,7 +297,10 @@ export class RaftStoreOnDisk implements RaftStore {
     return this.#replacing;
   }
 
-  /** Writes continue while the new database is created, and while the old one is removed. */
+  /**
+   * Moves the log to a new database. Writes continue while the new database is created, and while
+   * the old one is removed.
+   */
   async #replaceDatabase(): Promise<void> {
     const { name, database } = this;
     const successor = await this.disk.open(otherRaftDatabase(name), { create: true });
@@ -324,7 +330,7 @@ export class RaftStoreOnDisk implements RaftStore {
     await this.#replacing?.catch(() => undefined); // the caller of compact() gets the error
     await this.#writing;
     await this.database.close();
-    // If the disk is full or has failed, the earlier checkpoint is still valid.
+    // Ignore a failure, such as a full disk, because the previous checkpoint remains valid.
     if (this.#writes > this.#checkpointWrites) await this.#saveCheckpoint().catch(() => undefined);
   }
 
@@ -436,7 +442,10 @@ export class RaftStoreOnDisk implements RaftStore {
     this.database = successor;
   }
 
-  /** A generator, so that the database copies a long log in several turns of the event loop. */
+  /**
+   * Yields the operations that copy the log to `successor`. This is a generator so that the
+   * database can spread the copying of a long log over several turns of the event loop.
+   */
   *#copyTo(successor: Database, state: LogState): Iterable<BatchOperation> {
     yield* this.#chunks.moveTo(successor, state.snapshotIndex);
     for (const key of [MEMBERS_KEY, HISTORY_KEY]) {
@@ -500,9 +509,9 @@ function readRecord(path: string, database: Database, key: Buffer, what: string)
  * Checks that the unreadable end of a write-ahead log contains only the last write. A write begins
  * only after the previous one is synced, so a crash can leave only the last write incomplete, and
  * that write was not acknowledged. If another write follows an unreadable one, the disk has damaged
- * a synced write. Each write contains its number in a LogState. A client's value cannot be mistaken
- * for a LogState, because clients do not know the log's random `serial`, which every LogState
- * contains.
+ * a synced write. To tell writes apart, this function searches for LogState records, because each
+ * write stores its sequence number in one. A client's value cannot be mistaken for a LogState,
+ * because clients do not know the log's random `serial`, which every LogState contains.
  */
 function assertOnlyLastWrite({ path, offset, before, after }: UnreadableEnd, serial: number): void {
   const writesIn = (batches: Buffer): number[] => {

@@ -26,6 +26,8 @@ interface Directories {
 }
 
 /**
+ * Moves the member's data to the folder SET_ASIDE, so that a new member can use the directory.
+ *
  * @param isKept if false, the data are deleted instead of kept
  * @throws DirectoryLockedError
  */
@@ -58,8 +60,8 @@ async function moveTo(folder: string, { dataDir, walDir }: Directories): Promise
   try {
     for (const name of [MEMBER_FILE, CHECKPOINT_FILE, ...KV_DATABASES]) await move(dataDir, name);
     for (const name of RAFT_DATABASES) await move(logDir, name);
-    // The folder in the data directory is handled last, because its presence shows that work
-    // remains.
+    // Handle the partial folder in the data directory last. If a crash interrupts this loop, that
+    // folder then still exists and shows that the move is not finished.
     for (const directory of [logDir, dataDir]) {
       if (!(await exists(partialIn(directory)))) continue;
       const replaced = folder === DISCARDED ? partialIn(directory) : join(directory, folder);

@@ -11,8 +11,8 @@ import { silentLogger } from '../lib/logger.js';
 import type { Member } from '../member/member.js';
 
 /**
- * Connects channels to a member as the link of an embedded node does, but in memory. Only the clock
- * of the receiver decides when a frame arrives.
+ * An in-memory version of the link that connects an embedded node's channels to its member. Frames
+ * are delivered through the receiver's clock, so their timing depends on nothing else.
  */
 export class MemoryLink implements Link {
   connection: MemberConnection | null = null;
@@ -24,7 +24,8 @@ export class MemoryLink implements Link {
   connect(services: LocalServices, scheduler: TurnScheduler, clock = this.clock): void {
     const budget = new MemoryBudget({ scheduler });
     const socket = new MemorySocket(this.clock, clock);
-    // The socket's listeners keep the session alive.
+    // The session needs no variable, because the listeners that it adds to the socket keep it
+    // alive.
     new NodeSession(socket.peer, { clock, services: () => services, budget: () => budget });
     this.connection = new MemberConnection(socket, this.clock, () => undefined);
   }

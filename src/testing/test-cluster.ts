@@ -40,8 +40,8 @@ export interface TestClusterOptions {
   /** Seed of all random decisions. Default: 1. */
   readonly seed?: number;
   /**
-   * Applies to every request and response between members. Default: 1 ms mean delay, no loss and no
-   * duplicates.
+   * The delay and faults of the network, for every request and response between members. Default: 1
+   * ms mean delay, no loss and no duplicates.
    */
   readonly network?: {
     /** The mean delay of a message, in milliseconds. */
@@ -75,7 +75,10 @@ const NETWORK: Rules<NonNullable<TestClusterOptions['network']>> = {
 
 /** The options of the calls that let time pass until something happens. */
 export interface TimeLimit {
-  /** Simulated milliseconds until `TESTING_TOO_LONG`. Default: 60,000. */
+  /**
+   * The call rejects with `TESTING_TOO_LONG` after this many simulated milliseconds. Default:
+   * 60,000.
+   */
   readonly limitMs?: number;
 }
 
@@ -98,8 +101,8 @@ const FIRST_MEMBER_ID = 0x8e9e_05c5_2164_6900n;
 /**
  * A cluster of real members in memory: real consensus, state machine, storage formats and services,
  * with simulated time, disks and network. A seed determines everything random. Time passes only
- * during advance(), run(), until() and settle(). Awaiting anything else that needs the cluster
- * hangs forever.
+ * during advance(), run(), until() and settle(). If you await a request to the cluster directly,
+ * without passing it to run(), it therefore hangs forever.
  */
 export class TestCluster implements AsyncDisposable {
   /** Simulated time. Give it to application code that waits or measures time. */
@@ -281,7 +284,10 @@ export class TestCluster implements AsyncDisposable {
     return work;
   }
 
-  /** Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG. */
+  /**
+   * Advances time until `holds` returns true. Rejects with TESTING_TOO_LONG if that takes more than
+   * `limitMs` of simulated time.
+   */
   async until(holds: () => boolean, options?: TimeLimit): Promise<void> {
     const limitMs = timeLimitMs(options);
     if (!(await this.#drive(limitMs, holds))) {

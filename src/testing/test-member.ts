@@ -55,7 +55,8 @@ export class TestMember {
     machine.start();
     const { boot } = machine;
     const own = random.fork(`boot ${boot}`);
-    // Simulated disks do not fail here, so this is a bug in raftkv.
+    // The simulated disks of a test cluster never fail, so a failure of the member is a bug in
+    // raftkv.
     const fail = (error: unknown): void => {
       if (machine.runs(boot)) {
         scheduler.fail(new Error(`member ${this.name} has stopped`, { cause: error }));

@@ -19,8 +19,8 @@ const DAY_MS = 86_400_000;
 export const AUTHORITY_DAYS = 3650;
 
 /**
- * Added to each member's certificate, so that the member can also be reached from its own machine
- * and through a forwarded port.
+ * These hosts are added to each member's certificate, so that the member can also be reached from
+ * its own machine and through a forwarded port.
  */
 const LOCAL_HOSTS = ['localhost', '127.0.0.1', '::1'];
 
@@ -174,7 +174,10 @@ export class Authority {
   }
 }
 
-/** The members and clients in `directory`, sorted by name. Needs no key. @throws TlsFileError */
+/**
+ * Lists the members and clients in `directory`, sorted by name. Does not need the authority's key.
+ * @throws TlsFileError
+ */
 export function listIssued(directory: string): Promise<Issued[]> {
   return Promise.all(
     namesIn(directory).map(async (name) => {
@@ -216,8 +219,8 @@ function namesIn(directory: string): string[] {
 }
 
 /**
- * The hosts that were requested, without the added local hosts. The first host is kept even if it
- * is local.
+ * Returns the hosts that were requested for the certificate, without the LOCAL_HOSTS that were
+ * added automatically. The first host is always kept, even if it is one of them.
  */
 function requestedHosts({ subjectAltName }: X509Certificate): string[] {
   return (subjectAltName?.split(', ') ?? [])
@@ -232,7 +235,9 @@ async function readKey(files: { cert: string; key: string }, certificate: X509Ce
   throw new TlsFileError(`${files.key} is not the key of ${files.cert}; restore both files`);
 }
 
-/** Fails if the file exists. The mode does not depend on the umask. */
+/**
+ * Creates a file with exactly the given mode, regardless of the umask. Fails if the file exists.
+ */
 async function createFile(path: string, content: string | Buffer, mode: number): Promise<void> {
   await writeFile(path, content, { flag: 'wx', mode });
   await chmod(path, mode);

@@ -75,7 +75,7 @@ export async function openTlsFiles(
     }
     return material;
   };
-  // Call it once now, so that a certificate that expires soon is reported at startup.
+  // Get the certificates once now, so that a certificate that expires soon is reported at startup.
   await current();
   return { current };
 }
@@ -213,7 +213,7 @@ export function parseKey(file: NamedFile, bytes: Buffer | null): KeyObject {
 }
 
 function describe(file: NamedFile | null, all: readonly X509Certificate[]): CertificateInUse[] {
-  // The subject of a certificate that has only alternative names is undefined.
+  // Node reports `subject` as undefined if a certificate has only alternative names.
   return all.map(({ subject = '', serialNumber, validTo }) => ({
     file: file?.path ?? '',
     subject: subject.replaceAll('\n', ', '),

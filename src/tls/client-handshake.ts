@@ -19,7 +19,8 @@ export interface HandshakeTls extends ClientTls {
  * failure, it closes `socket` and rejects with the reason.
  */
 export async function secureConnection(socket: Socket, tls: HandshakeTls): Promise<TLSSocket> {
-  // The check of `socket.destroyed` below reports a closed connection.
+  // On an error, only destroy the socket. The check of `socket.destroyed` below then reports the
+  // failure.
   socket.on('error', () => socket.destroy());
   try {
     const { context } = await tls.source.current();
@@ -56,7 +57,8 @@ function awaitHandshake(socket: Socket, secure: TLSSocket): Promise<string | nul
       .once('secureConnect', () => resolve(null))
       // This listener is never removed, so that later errors are not unhandled.
       .on('error', (error: Error) => resolve(whyFailed(error)))
-      // If the socket has an error, such as a timeout, it was this end that closed it.
+      // If the underlying socket has an error, such as a timeout, this end closed the connection,
+      // so report that error. Otherwise the peer closed it.
       .once('close', () => resolve(socket.errored?.message ?? closed));
   });
 }

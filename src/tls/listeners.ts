@@ -30,8 +30,8 @@ export interface OpenListeners extends Omit<Listener, 'port'> {
 
 /**
  * Listens on `http://host:port`, `https://host:port`, `unix://path` and `unixs://path`. If the same
- * address is given with and without TLS, the first byte of each connection decides. On failure, it
- * closes all listeners and rejects with ListenError.
+ * address is given with and without TLS, the first byte of each connection shows whether it uses
+ * TLS. On failure, it closes all listeners and rejects with ListenError.
  */
 export async function openListeners(
   urls: readonly string[],
@@ -86,7 +86,10 @@ const HANDSHAKE_MS = 30_000;
  * take turns, so that members do not wait behind clients or unauthenticated callers.
  */
 export class HandshakeQueue {
-  /** `begin` is null once the socket has closed. */
+  /**
+   * The handshakes that wait for their turn. An entry's `begin` is set to null when its socket
+   * closes.
+   */
   readonly #waiting = new FairQueue<{ begin: (() => void) | null }>();
 
   add(socket: Socket, handshake: () => void): void {
@@ -134,8 +137,8 @@ export class TlsAcceptor {
     this.#limited = new LimitedLog(options.logger);
     this.#server = createServer({
       requestCert: options.requiresClientCertificate,
-      // #onSecure checks the certificate instead of Node, so that the log can name the client and
-      // the reason for a rejection.
+      // Node does not reject untrusted certificates here. #onSecure does that, so that the log can
+      // name the client and the reason for the rejection.
       rejectUnauthorized: false,
       handshakeTimeout: HANDSHAKE_MS,
       noDelay: true,

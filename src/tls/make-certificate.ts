@@ -114,7 +114,7 @@ export function sequence(...parts: readonly Buffer[]): Buffer {
   return der(Tag.SEQUENCE, ...parts);
 }
 
-/** The signature algorithm of `signed`. */
+/** The signature algorithm that the function `signed` uses. */
 export const ALGORITHM = sequence(derOid(OID.ecdsaWithSha256));
 
 export function nameDer({ organization, commonName }: DistinguishedName): Buffer {

@@ -17,7 +17,7 @@ function readCommonName({ subject }: PeerCertificate): string | null {
   return names.at(-1) || null;
 }
 
-/** The certificate of the other end. Null without one, and when the connection has closed. */
+/** The certificate of the other end. Null if it presented none, or if the connection has closed. */
 export function readPeerCertificate(socket: TLSSocket): PeerCertificate | null {
   const certificate = socket.getPeerCertificate() as PeerCertificate | null;
   return certificate?.raw === undefined ? null : certificate;
@@ -33,7 +33,7 @@ export function verifiedCommonName(socket: TLSSocket): string | null {
 export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertificate[] {
   const chain: DetailedPeerCertificate[] = [];
   let next: DetailedPeerCertificate | undefined = socket.getPeerCertificate(true);
-  // The root certificate is its own issuer.
+  // Stop at the root certificate, which names itself as its issuer.
   while (next?.raw !== undefined && !chain.includes(next)) {
     chain.push(next);
     next = next.issuerCertificate;
@@ -41,7 +41,7 @@ export function certificateChain(socket: TLSSocket): readonly DetailedPeerCertif
   return chain;
 }
 
-/** The reason why the peer's certificate is not trusted. Null if it is. */
+/** Returns why the peer's certificate is not trusted, or null if it is trusted. */
 export function untrustedReason(socket: TLSSocket): string | null {
   if (socket.authorized) return null;
   if (!readPeerCertificate(socket)) return 'it presented no certificate';
@@ -80,7 +80,7 @@ export function hasAllowList({ commonNames, hostnames }: AllowedNames): boolean 
   return commonNames.length + hostnames.length > 0;
 }
 
-/** The reason why a certificate is not among the allowed ones. Null if it is. */
+/** Returns why a certificate is not allowed, or null if it is allowed. */
 export function notAllowedReason(
   certificate: PeerCertificate,
   allowed: AllowedNames,
@@ -93,7 +93,10 @@ export function notAllowedReason(
   return `its certificate (${name ?? 'without a common name'}) is not an allowed one`;
 }
 
-/** As in Go, only subject alternative names count, not the common name. */
+/**
+ * Whether the certificate is valid for `host`. As in Go, only subject alternative names count, not
+ * the common name.
+ */
 function isGoodFor(certificate: PeerCertificate, host: string): boolean {
   return (
     certificate.subjectaltname !== undefined && checkServerIdentity(host, certificate) === undefined
@@ -123,15 +126,16 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
 }
 
 /**
- * Extended key usages with which a certificate may identify a server (RFC 5280, 4.2.1.12):
- * serverAuth and any.
+ * The extended key usages that allow a certificate to identify a server (RFC 5280, 4.2.1.12):
+ * serverAuth and anyExtendedKeyUsage.
  */
 const SERVER_USAGES: readonly string[] = ['1.3.6.1.5.5.7.3.1', '2.5.29.37.0'];
 
 /**
- * Returns why a certificate does not prove that its owner is the member with peer URLs at these
- * hosts, or null if it does. The same authority may also sign certificates for clients and other
- * servers, so the certificate must name the member's host and be valid for a server.
+ * Checks that a certificate belongs to the member whose peer URLs have these hosts. Returns the
+ * reason if the check fails, and otherwise null. The same authority may also sign certificates for
+ * clients and other servers, so the certificate must name the member's host and be valid for a
+ * server.
  *
  * @param hosts null for a caller that does not say which member it is
  */
@@ -153,8 +157,8 @@ export function notMemberReason(
 }
 
 /**
- * Does both forward and reverse DNS lookups, as etcd does. The first match cancels the other
- * lookups.
+ * Whether the address `from` belongs to one of `hosts`. Does both forward and reverse DNS lookups,
+ * as etcd does. The first match cancels the other lookups.
  */
 async function comesFromAny(
   socket: TLSSocket,

@@ -56,7 +56,7 @@ export class PeerSecret {
     this.#open = new OpenConnections(keys, logger);
   }
 
-  /** Rejects with the error of `source.read`. */
+  /** Reads the secrets from `source`. If that fails, rejects with the error of `source.read`. */
   static async open(
     source: Pick<Loader<Secrets, Keys>, 'files' | 'read'>,
     isOptional: boolean,
@@ -96,7 +96,10 @@ export class PeerSecret {
     });
   }
 
-  /** Closes the connection when its secret is removed. */
+  /**
+   * Watches a connection, and closes it if the secret that it uses is removed from this member's
+   * secrets.
+   */
   watch(stream: Socket, { secret }: SecretKey): Socket {
     this.#open.add(stream, (keys) =>
       keys.some((key) => key.secret === secret) ? null : 'its secret was removed',

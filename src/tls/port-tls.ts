@@ -52,9 +52,9 @@ export interface ServerTls {
   /** Checks the certificate of a client. Resolves to the reason for a rejection, or to null. */
   readonly checkClient: (socket: TLSSocket) => Promise<string | null>;
   /**
-   * Returns why a trusted certificate does not belong to the member with peer URLs at `hosts`, or
-   * null if it does. If `hosts` is null, it only checks whether the certificate could belong to a
-   * member at all.
+   * Checks that a trusted certificate belongs to the member whose peer URLs have these `hosts`.
+   * Returns the reason if the check fails, and otherwise null. If `hosts` is null, it only checks
+   * whether the certificate could belong to a member at all.
    */
   readonly checkMember: (
     certificate: PeerCertificate,

@@ -6,7 +6,7 @@ import { remoteIp } from '../net/peer-address.js';
 
 /** How a value is made from files. Both functions throw if the files are unusable. */
 export interface Loader<Content, T> {
-  /** The messages for the log. */
+  /** The log messages for a successful and for a failed reload. */
   readonly reloaded: string;
   readonly failed: string;
   readonly files: readonly string[];
@@ -15,9 +15,9 @@ export interface Loader<Content, T> {
 }
 
 /**
- * Returns a function that rereads the files for each handshake, as etcd does, so that they can
- * change without a restart. If the files are unusable, for example in the middle of a renewal, the
- * previous value remains in use.
+ * Returns a function that rereads the files and returns the value made from them. It is called for
+ * each handshake, as in etcd, so that the files can change without a restart. If the files are
+ * unusable, for example in the middle of a renewal, the previous value remains in use.
  */
 export async function reloading<Content, T>(
   { reloaded, failed, files, read, create }: Loader<Content, T>,

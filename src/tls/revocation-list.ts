@@ -86,7 +86,7 @@ function revokedSerials(file: NamedFile, bytes: Buffer): ReadonlySet<string> {
 function serialsIn(list: Buffer): string[] {
   const [signed] = readSequence(readDer(list)[0]);
   // Find the list of revoked certificates. Skip the first fields, because the algorithm and the
-  // issuer are sequences too. The later fields, apart from that list, have other tags.
+  // issuer are sequences too. Among the remaining fields, only that list is a sequence.
   const revoked = readSequence(signed)
     .slice(3)
     .find(({ tag, content }) => tag === Tag.SEQUENCE && content[0] === Tag.SEQUENCE);

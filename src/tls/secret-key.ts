@@ -35,7 +35,7 @@ export async function deriveKey(secret: string) {
   const scalar = await promisify(pbkdf2)(secret, SALT, ITERATIONS, KEY_BYTES, 'sha256');
   const curve = createECDH('prime256v1');
   curve.setPrivateKey(scalar);
-  // One byte for the format, then both coordinates.
+  // The point consists of one byte for the format, followed by both coordinates.
   const point = curve.getPublicKey();
   const jwk = {
     kty: 'EC',
@@ -56,7 +56,8 @@ export async function deriveKey(secret: string) {
   const client = { source, verifies: false, allowed: ANY_NAME, host: NAME.commonName };
 
   const requireSameKey = (secure: TLSSocket): TLSSocket => {
-    // Use `raw`, because `pubkey` has a different type in Deno.
+    // Compare the key through the certificate's `raw` bytes, because its field `pubkey` has a
+    // different type in Deno than in Node.js.
     const raw = readPeerCertificate(secure)?.raw;
     if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
     secure.destroy();

@@ -27,7 +27,10 @@ const UNUSABLE_FAMILY: readonly unknown[] = ['ENETUNREACH', 'EADDRNOTAVAIL', 'EA
 
 /** How a member proves its identity to its peers. */
 export interface PeerSecurity {
-  /** For https URLs. Without it, the system's certificate authorities are trusted, as in etcd. */
+  /**
+   * The TLS settings for https URLs. If they are absent, the system's certificate authorities are
+   * trusted, as in etcd.
+   */
   readonly tls?: ClientTls | null | undefined;
   readonly secret?: PeerSecret | null | undefined;
   /** The name for which the certificate of the peer must be valid. Default: the host of its URL. */
@@ -91,7 +94,10 @@ export async function dial(
   }
 }
 
-/** If a host has several addresses, the error contains one error for each. */
+/**
+ * Converts the error of a failed connection attempt. If the host has several addresses, `error`
+ * contains one error for each of them.
+ */
 function toDialError(error: NodeJS.ErrnoException): Error {
   const errors =
     error instanceof AggregateError ? (error.errors as NodeJS.ErrnoException[]) : [error];

@@ -27,8 +27,8 @@ export interface Caller {
 }
 
 export interface HandshakeAnswer {
-  /** If present, it is sent to the caller before any refusal. */
+  /** This member's own introduction. If present, it is sent to the caller before any refusal. */
   readonly introduction?: Introduction;
-  /** Ends the connection, if present. */
+  /** If present, the connection is refused and closed with this status. */
   readonly refusal?: CallStatus | undefined;
 }

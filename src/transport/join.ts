@@ -14,7 +14,10 @@ import { dial, type PeerSecurity } from './dial.js';
  * own connection, and rejects with the reason if there is no valid response.
  */
 
-/** Longer than a membership change takes with the default timeouts. */
+/**
+ * The timeout of an Admit call. It is longer than a membership change takes with the default
+ * timeouts.
+ */
 export const ADMIT_TIMEOUT_MS = 10_000;
 /**
  * The error with which a process without data answers DescribeCluster. All releases use this text.

@@ -19,8 +19,8 @@ import { MalformedMessageError, WireReader, WireWriter } from '../rpc/wire.js';
 
 /**
  * Limits the items in a message, because an empty item takes two bytes on the wire but a hundred
- * when decoded. The largest real message, with the times of 50,000 leases, needs a quarter of this
- * limit.
+ * bytes when decoded. The largest legitimate message, which reports the remaining times of 50,000
+ * leases, needs a quarter of this limit.
  */
 const MAX_MESSAGE_ITEMS = 1_000_000;
 /**
@@ -54,8 +54,8 @@ export type RequestHandler = {
 };
 
 /**
- * The response field of each RPC. These are constants, because concatenating strings for each
- * message is much slower.
+ * The name of the field that holds the reply of each RPC in a response. The names are constants,
+ * because building them by concatenation for each message is much slower.
  */
 export const REPLY_FIELDS: { readonly [N in RpcName]: `${N}Reply` } = {
   requestVote: 'requestVoteReply',

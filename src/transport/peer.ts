@@ -30,11 +30,14 @@ import { PeerStream } from './stream.js';
 /** The backoff between connection attempts. It doubles with each failure. */
 const BACKOFF = { firstMs: 50, maxMs: 1_000 };
 /**
- * The first failures to connect, up to this many, are not logged, because the peer may just be
- * restarting. They take about one second.
+ * This many failed connection attempts in a row are not logged, because the peer may just be
+ * restarting. Together, these attempts take about one second.
  */
 const QUIET_FAILURES = 4;
-/** Detects a dead connection, for example to a machine that lost power, within four seconds. */
+/**
+ * The keepalive interval. With it, a dead connection is detected within four seconds, for example
+ * one to a machine that has lost power.
+ */
 const KEEPALIVE_MS = 2_000;
 
 export interface PeerOptions extends PeerSecurity {
@@ -50,11 +53,11 @@ export interface PeerOptions extends PeerSecurity {
 
 /** The connections for one kind of message. */
 class Line {
-  /** Opened by this member. */
+  /** The connection that this member has opened. */
   own: PeerStream | null = null;
   /**
-   * Opened by the peer. It is used while `own` is null, because the network may allow connections
-   * in only one direction.
+   * The connection that the peer has opened. It is used while `own` is null, because the network
+   * may allow connections in only one direction.
    */
   incoming: PeerStream | null = null;
   /** Whether a connection attempt is in progress. */
@@ -71,7 +74,8 @@ class Line {
 export class Peer {
   readonly #messages = new Line(false);
   /**
-   * For entries, snapshots and forwarded proposals, so that other messages never wait behind them.
+   * Separate connections for entries, snapshots and forwarded proposals, so that other messages
+   * never wait behind these large ones.
    */
   readonly #entries = new Line(true);
   readonly #lines = [this.#messages, this.#entries];
@@ -226,7 +230,9 @@ export class Peer {
 
   // The connections that this member opens.
 
-  /** Runs until `close`. */
+  /**
+   * Connects to the peer, and reconnects whenever the connection closes, until `close` is called.
+   */
   async #keepConnected(line: Line): Promise<void> {
     const { signal } = this.#closing;
     const clock = new SystemClock();
@@ -242,8 +248,9 @@ export class Peer {
         unexpected = 0;
       } catch (thrown) {
         failures++;
-        // A rejection shows that the peer is running, so restart the count. This matters for a
-        // joining peer, which briefly closes its port again when it becomes a member.
+        // A rejection shows that the peer is running, so reset the count of unexpected failures.
+        // This matters for a joining peer, which briefly closes its port again when it becomes a
+        // member.
         if (thrown instanceof RejectedError) unexpected = 0;
         unexpected = this.options.mayBeAbsent?.(this.id) ? 0 : unexpected + 1;
         if (!signal.aborted) this.#onUnconnected(url, asError(thrown), unexpected);

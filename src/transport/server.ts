@@ -31,15 +31,15 @@ import type { GrpcTransport } from './transport.js';
 interface PeerPortOptions {
   /** `http://host:port` or https. Port 0 selects a free port. */
   readonly listenUrls: readonly string[];
-  /** For the https URLs. */
+  /** The TLS settings for the https URLs. */
   readonly tls?: ServerTls | null;
   /** Above this limit, connections that no member is using are closed. */
   readonly maxConnections?: number;
   /** The clients' memory budget. Callers are charged to it until they are known to be members. */
   readonly budget?: MemoryBudget;
-  /** Only in a self-managed cluster. */
+  /** Handles the Join service. Set only in a self-managed cluster. */
   readonly join?: JoinHandler | undefined;
-  /** Null while this member does not know its cluster yet. */
+  /** Describes the cluster. Returns null while this member does not know its cluster yet. */
   readonly describeCluster?: () => ClusterDescription | null;
 }
 
@@ -121,8 +121,8 @@ export async function openPeerPort(
     keepaliveTimeoutMs: KEEPALIVE_MS,
     logger,
   });
-  // At the limit, unauthenticated callers cannot displace the connection of a member, because that
-  // connection is authenticated and has an open call.
+  // When the connection limit is reached, unauthenticated callers cannot displace the connection of
+  // a member, because that connection is authenticated and has an open call.
   const connections = new ConnectionBudget(options.maxConnections ?? Infinity);
 
   const onConnection = (socket: Socket): void => {
@@ -171,7 +171,8 @@ const refuseStream: StreamHandler = (call) => {
 };
 
 /**
- * The method for members. The caller introduces itself with its first message, and is checked once.
+ * Handles the gRPC stream that another member opens to this one. The caller introduces itself in
+ * its first message, and its identity is checked once, at that point.
  */
 function streamHandler(
   transport: GrpcTransport,
@@ -207,7 +208,10 @@ function streamHandler(
   };
 }
 
-/** The methods for processes that are about to join. They reject client-only certificates. */
+/**
+ * The gRPC methods that a process calls before it joins. They reject a caller whose certificate is
+ * valid only for a client.
+ */
 function describeService({ describeCluster, join, tls }: PeerPortOptions, onRejected: OnRejected) {
   /**
    * Returns why the caller's certificate cannot belong to a member, or null if it can. If

@@ -15,7 +15,8 @@ import {
 import type { PeerMeter } from './peer-meters.js';
 
 /**
- * Limits on the requests in flight in one direction. A single request may exceed the byte limit.
+ * Limits on the requests in flight in one direction. A request may exceed the byte limit if it is
+ * the only one in flight.
  */
 export const MAX_OPEN_BYTES = 64 * 1024 * 1024;
 const MAX_OPEN_REQUESTS = 10_000;
@@ -147,7 +148,7 @@ export class PeerStream {
   }
 
   /**
-   * A malformed message closes its stream, and has no other effect.
+   * Closes the stream if `error` reports a malformed message. Such a message has no other effect.
    *
    * @throws any other error
    */
@@ -187,7 +188,7 @@ export class PeerStream {
     request.settle(reply);
   }
 
-  /** One task per request. */
+  /** Answers one request of the peer. Each request runs in its own task. */
   async #answer(
     peer: StreamPeer,
     number: number,

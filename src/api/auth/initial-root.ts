@@ -1,9 +1,9 @@
 /*
  * `--initial-root-password-file`: creates the user root and enables authentication, with the three
- * commands that an administrator would use. It therefore works even while the cluster is waiting
- * for a member, or has a member that runs 0.2.0. The auth revision shows which command is next, so
- * any member can continue after a crash, and several members can do this concurrently
- * (docs/design/backups.md).
+ * commands that an administrator would use. Because it needs no new kind of command, it works even
+ * while the cluster is waiting for a member, or has a member that runs 0.2.0. The auth revision
+ * shows which command is next, so any member can continue after a crash, and several members can do
+ * this concurrently (docs/design/backups.md).
  */
 import { type AuthView, ROOT } from '../../kv/auth/auth-store.js';
 import { AuthOperation, CommandKind, encodeAuthCommand } from '../../kv/commands.js';

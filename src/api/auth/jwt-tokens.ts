@@ -12,7 +12,9 @@ import type { Authenticated, IssuedToken, TokenScheme } from './simple-tokens.js
 
 /** The keys and parameters of `--auth-token=jwt`. */
 export interface JwtTokenOptions {
-  /** `RS256`, `EdDSA`, ... Tokens with another method are rejected. */
+  /**
+   * The signing algorithm, such as `RS256` or `EdDSA`. Tokens that use another one are rejected.
+   */
   readonly signMethod: string;
   /** Null if this member cannot issue tokens. */
   readonly signing: KeyObject | null;

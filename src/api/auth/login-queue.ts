@@ -39,8 +39,8 @@ interface Connection {
 /**
  * Runs work for callers that are not authenticated yet, one job at a time, so that a flood of calls
  * delays mostly its own sender. Turns rotate on four levels: first among hosts, then between a
- * host's connections that have sent wrong credentials and its other connections, then among groups,
- * and finally among connections.
+ * host's connections that have sent wrong credentials and its other connections, then among the
+ * groups that are passed to `run`, and finally among connections.
  *
  * The queue has no size limit that a flood could exhaust. Instead, the memory of a call is charged
  * to its connection, and a cancelled call is removed immediately.

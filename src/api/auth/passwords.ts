@@ -60,8 +60,9 @@ export class Passwords {
   readonly #reads: SharedReads;
   readonly #bcrypt = new Bcrypt();
   /**
-   * Digests of correct passwords together with their hashes. Without this cache, it would take
-   * minutes for thousands of clients to log in again after a member restarts.
+   * One digest for each password that has been found correct, computed from the password and its
+   * bcrypt hash. Without this cache, it would take minutes for thousands of clients to log in again
+   * after a member restarts.
    */
   readonly #verified = new LRUCache<string, true>({ max: MAX_VERIFIED });
   readonly #secret = randomBytes(32);
@@ -130,7 +131,10 @@ export class Passwords {
     return this.#queue.run(call, work, shortText(name));
   }
 
-  /** The stored hash must be validated, because root or a backup can supply arbitrary text. */
+  /**
+   * Returns the stored hash, or `#unknownHash` if it is malformed or too expensive to verify. This
+   * check is needed because the root user or a backup can store arbitrary text as a hash.
+   */
   #usableHash(name: string, stored: string): string {
     const [, digits = '', rest = ''] = HASH.exec(stored) ?? [];
     const cost = Number(digits);

@@ -72,7 +72,7 @@ export class Gateway {
 
   /** Handles a request. @returns false when the path does not belong to the gateway */
   handle(pathname: string, request: IncomingMessage, response: ServerResponse): boolean {
-    // etcd 3.4 accepts both prefixes.
+    // Accept both `/v3` and `/v3beta`, as etcd 3.4 does.
     const [, path] = /^\/v3(?:beta)?(\/.*)/.exec(pathname) ?? [];
     if (path === undefined) return false;
     const method = ROUTES.get(`/v3${path}`);
@@ -97,7 +97,7 @@ export class Gateway {
     this.#open.add(call);
     response.once('close', () => this.#open.delete(call));
     try {
-      // The listener tells `drain` that this call is waiting for an event.
+      // Set an empty cancel listener, because `drain` ends only the calls that have one.
       call.onCancel(() => undefined);
       await this.options.serving;
       call.onCancel(null);
@@ -174,7 +174,8 @@ export class Gateway {
       if (call.memory.budget.scheduler.isOver) yield;
       if (!call.budget.isCancelled) onMessage(message);
     }
-    // A rejected call must release its body, even if the client sends nothing more.
+    // Free the body when the response closes. Otherwise a rejected call would keep it in memory for
+    // as long as the client sends nothing more.
     call.response.once('close', () => body.take());
     await call.receive(append);
     await call.memory.finish(pass());

@@ -19,8 +19,8 @@ export class JsonError extends StatusError {
 }
 
 /**
- * The limit for the values in one text. Parsing more would block the event loop for too long. One
- * operation of a transaction has about five values.
+ * The maximum number of values in one JSON text. Parsing more would block the event loop for too
+ * long. One operation of a transaction has about five values.
  */
 const MAX_VALUES = 50_000;
 /** Every value except the first is preceded by one of these characters. */
@@ -62,8 +62,9 @@ export function parseJson(json: Buffer): unknown {
 }
 
 /**
- * Whether the JSON text has a very long property name. Such names are rejected, because all of
- * equal length collide in V8's string table, even across requests.
+ * Whether the JSON text has a very long property name. Such names are rejected, because V8 hashes
+ * very long strings only by their length. All such names of equal length therefore collide in V8's
+ * string table, even across requests.
  */
 function hasLongName(text: string): boolean {
   if (text.length <= MAX_HASHED_LENGTH) return false;
@@ -156,7 +157,7 @@ function base64In({ name }: Field, text: string): Buffer {
   return bytes;
 }
 
-/** Undefined for an unknown name of an enum value. */
+/** Parses an integer or an enum value. Returns undefined for an unknown name of an enum value. */
 function integerIn({ name, kind, enumType }: Field, json: unknown): bigint | undefined {
   const text = typeof json === 'number' || typeof json === 'string' ? String(json) : '';
   const isInteger = /^-?\d{1,20}$/.test(text);

@@ -23,8 +23,8 @@ export const DEFAULT_ACCESS: HttpAccess = { origins: new Set(), hosts: null, own
 
 /**
  * Rejects requests that a page of another site may have sent, and answers CORS preflights. gRPC
- * calls need no such check: browsers send their content type to another origin only after a
- * preflight. See docs/decisions/0009-reject-requests-of-other-sites.md.
+ * calls need no such check, because a browser sends a request with gRPC's content type to another
+ * origin only after a preflight. See docs/decisions/0009-reject-requests-of-other-sites.md.
  *
  * @returns false when the request was answered
  */
@@ -111,7 +111,10 @@ function allowOrigin(response: ServerResponse, origin: string): void {
   if (origin !== '*') response.setHeader('vary', 'Origin');
 }
 
-/** Host and port as the client knows them. In HTTP/2 they are a pseudo-header. */
+/**
+ * Returns the host and port that the client has addressed. HTTP/2 sends them in the pseudo-header
+ * `:authority`.
+ */
 function readAuthority({ headers }: IncomingMessage): string {
   return (headers.host ?? String(headers[':authority'] ?? '')).toLowerCase();
 }

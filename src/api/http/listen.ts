@@ -25,7 +25,7 @@ export interface HttpListenerOptions {
   readonly http: RequestListener;
   /** For URLs with https. */
   readonly tls?: ServerTls | null;
-  /** No limit by default. */
+  /** Limits the number of connections. By default there is no limit. */
   readonly connections?: ConnectionBudget;
   /** The budget to which the memory of clients is charged. Several ports may share it. */
   readonly budget?: MemoryBudget;
@@ -95,7 +95,10 @@ export async function listenForClients(options: ClientListenerOptions): Promise<
     toStatus: (error) => toStatus(error, logger),
   });
   const http = new HttpServer(options.http, budget);
-  /** Thousands of clients can send their first bytes at once, so each waits for its turn. */
+  /**
+   * Hands a connection to the gRPC or HTTP server. This goes through the scheduler, because
+   * thousands of clients can send their first bytes at once.
+   */
   const accept = async (socket: Socket, isGrpc: boolean, commonName: string | null) => {
     const drop = (): unknown => socket.destroy();
     socket.on('error', drop);

@@ -13,7 +13,9 @@ import { toStatus } from '../errors.js';
 interface PageContent {
   readonly status: number;
   readonly text: string;
-  /** Plain text by default. As in etcd, that includes the JSON of /health. */
+  /**
+   * Plain text by default. As in etcd, /health is also served as plain text, although it is JSON.
+   */
   readonly contentType?: string;
 }
 

@@ -125,7 +125,10 @@ function overview(paths: readonly string[]): string {
   );
 }
 
-/** Does not use `URL`, which would throw for malformed input. */
+/**
+ * Extracts and decodes the path of a request. It does not use `URL`, which would throw for
+ * malformed input.
+ */
 function decodePath(url = ''): string {
   const [path = ''] = url.replace(/^https?:\/\/[^/?]*/i, '').split('?', 1);
   try {

@@ -15,9 +15,12 @@ export type AuditLevel = 'changes' | 'all';
 
 /** One call in the audit log. It never contains values, passwords or tokens. */
 export interface AuditEntry {
-  /** `/etcdserverpb.KV/Put` */
+  /** The path of the gRPC method, such as `/etcdserverpb.KV/Put`. */
   readonly method: string;
-  /** Null when the caller is not authenticated. For `Authenticate` see `about.user`. */
+  /**
+   * Null if the caller is not authenticated. For an `Authenticate` call, the user who tries to log
+   * in is in `about.user`.
+   */
   readonly user: string | null;
   /** See CallContext.peerAddress. */
   readonly from: string;
@@ -38,7 +41,7 @@ export interface AuditEntry {
  * hourly limit, since the previous such line.
  */
 export interface Omission {
-  /** Null stands for all callers that are not existing users. */
+  /** Null for the combined count of all callers that are anonymous or name an unknown user. */
   readonly user: string | null;
   readonly omitted: number;
 }

@@ -59,8 +59,8 @@ export class Authorizer {
   }
 
   /**
-   * Tells the connection who the caller is, if the credentials are valid, and rejects nothing. The
-   * request is authorized later, when it is complete.
+   * Assigns the call's connection to the caller's user if the credentials are valid. It never
+   * rejects the call, because the request is authorized later, when it has arrived completely.
    */
   authenticate(call: CallContext): () => void {
     let onCancel: (() => void) | null = null;

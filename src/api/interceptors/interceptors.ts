@@ -29,8 +29,8 @@ import { SlowRequests, type SlowRequestsParts } from './slow-requests.js';
 import type { Tracing } from './tracing.js';
 
 /**
- * Metadata key of etcd's clients. With the value `true` the call fails at a member without a leader
- * instead of waiting.
+ * A metadata key that etcd's clients send. If its value is `true` and the member has no leader, the
+ * call fails instead of waiting.
  */
 export const HAS_LEADER = 'hasleader';
 /** Metadata key of etcd's clients with the version of their API, such as `3.7`. */
@@ -69,8 +69,9 @@ export class Interceptors {
   constructor(private readonly parts: InterceptorParts) {
     this.#leader = new LeaderMonitor(parts.member, parts.clock);
     this.#slowRequests = new SlowRequests(parts);
-    // Restoring etcd breaks every connection, so a restore ends all streams here too. Clients such
-    // as Patroni re-read their keys only after a disconnect, and ignore a cancelled watch.
+    // When an etcd cluster is restored, all its connections break. To match that, end all streams
+    // after a restore. Clients such as Patroni re-read their keys only after a disconnect, and
+    // ignore a cancelled watch.
     parts.member.onRestored(() => {
       for (const abort of [...this.#aborts]) abort(SERVER_STOPPED);
     });

@@ -28,7 +28,8 @@ const TRACE_PARENT =
 export class Tracing {
   /**
    * @param onSpan receives spans that have ended
-   * @param samplingRate calls per million that are traced if the client does not decide
+   * @param samplingRate how many calls per million are traced, among those for which the client has
+   *   made no sampling decision
    */
   constructor(
     private readonly onSpan: (span: Span) => void,

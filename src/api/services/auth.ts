@@ -50,13 +50,13 @@ export function authService(
     return encoder.encode(revision, body);
   };
 
-  /** A change whose request is written to the Raft log unmodified. */
+  /** Creates the handler of a method whose request is written to the Raft log unmodified. */
   const change = <Request>(operation: AuthOperation, method: Method<Request, unknown>) =>
     unary(method, logger, (request, call) =>
       propose(operation, method.request.encode(request as Input<Request>), call),
     );
 
-  /** A linearizable read. */
+  /** Creates the handler of a method that answers after a linearizable read. */
   const read = <Request, Response>(
     method: Method<Request, Response>,
     answer: (request: Request, call: CallContext) => Input<Response>,
@@ -99,7 +99,7 @@ export function authService(
     if (password !== '') return passwords.hash(name, password, call);
     const hash = fromBase64(hashedPassword);
     if (hash !== null) return hash;
-    // Return the same errors as etcd, in the same order.
+    // The hash is malformed. Return the same errors as etcd does then, in the same order.
     await member.linearizableRead(call);
     const user = member.auth.view.user(name);
     if (user === undefined) throw userNotFound();

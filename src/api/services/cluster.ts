@@ -61,7 +61,10 @@ export function clusterService(
   };
 }
 
-/** All responses except MemberAddResponse use the same field number for the members. */
+/**
+ * Encodes the `members` field of a response. It fits every response except MemberAddResponse,
+ * because they all use the same field number.
+ */
 function encodeMembers(members: readonly MemberRecord[]): Buffer {
   return MemberListResponse.encode({ members: sorted(members) });
 }

@@ -22,8 +22,8 @@ import type { ResponseEncoder } from './handler.js';
 import { rangeStreamHandler } from './range-stream.js';
 
 /**
- * etcd's default for the conditions, and for the operations in a branch, of one transaction
- * (`--max-txn-ops`).
+ * etcd's default limit for the number of conditions in a transaction, and for the number of
+ * operations in each of its branches (`--max-txn-ops`).
  */
 const DEFAULT_MAX_TXN_OPS = 128;
 

@@ -115,8 +115,8 @@ function readLeader(store: RecipeStore, name: KeyString): Promise<RangeResponse>
 }
 
 /**
- * Observe: sends the leader whenever it has changed or proclaimed a value, until the client
- * cancels. A slow client may miss intermediate values.
+ * Election.Observe: sends the current leader whenever another candidate becomes the leader or the
+ * leader proclaims a value, until the client cancels. A slow client may miss intermediate values.
  */
 function observe(recipes: Recipes) {
   const { parts } = recipes;
@@ -128,7 +128,8 @@ function observe(recipes: Recipes) {
     withRoom: ReadWithRoom,
   ): Promise<void> => {
     let sent = 0;
-    // This is a separate function so that the value does not stay in memory while the call waits.
+    // This is a separate function so that the leader's value can be freed while the loop below
+    // waits for the next change.
     const sendLeader = async () => {
       const leader = await withRoom(
         () => readLeader(store, name),

@@ -165,11 +165,14 @@ async function checkDowngrade(
   throw new StatusError(INVALID_TARGET);
 }
 
-/** The maximum size of one SnapshotResponse. etcd's 32 KiB costs more CPU time at both ends. */
+/**
+ * The maximum size of one SnapshotResponse. etcd uses 32 KiB, but such small chunks cost more CPU
+ * time in both the member and the client.
+ */
 const CHUNK_BYTES = 256 * 1024;
 /**
- * The maximum number of snapshots that a member sends concurrently. Each one keeps data on disk
- * that has been deleted since it started.
+ * The maximum number of snapshots that a member sends concurrently. While a snapshot is being sent,
+ * the disk space of data that is deleted in the meantime cannot be freed.
  */
 const MAX_SNAPSHOTS = 8;
 

@@ -55,7 +55,7 @@ export interface RecipeParts {
   readonly logger: Logger;
 }
 
-/** The key space for one call. */
+/** Gives a recipe access to the key-value store on behalf of one client call. */
 export class RecipeStore implements QueueStore {
   /**
    * The budget for the requests that the recipe makes. They are charged to the client's call, but

@@ -28,8 +28,8 @@ export function restoreService(
   return {
     unary: new Map([
       unary(RestoreService.Restore, logger, propose),
-      // Force the step to UPLOAD. The audit log omits this method, so a caller must not be able to
-      // execute any other step through it.
+      // Force the step to UPLOAD. The audit log does not record the Upload method, so a caller must
+      // not be able to execute any other step through that method.
       unary(RestoreService.Upload, logger, (request, call) =>
         propose({ ...request, step: Step.UPLOAD }, call),
       ),

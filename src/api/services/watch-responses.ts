@@ -108,7 +108,7 @@ export class EventResponses {
     );
   }
 
-  /** Each part has at least one event. */
+  /** Splits the events into the parts of a response. Each part has at least one event. */
   #split(events: readonly Buffer[], prefixBytes: number): Buffer[][] {
     const pieces: Buffer[][] = [];
     let piece: Buffer[] = [];

@@ -9,10 +9,16 @@ import type { ResponseEncoder } from './handler.js';
 import type { EventResponses, EventStyle } from './watch-responses.js';
 import type { WholeResponse, WholeResponses } from './whole-responses.js';
 
-/** The limit for the events of one revision, for a watch without `fragment`. */
+/**
+ * The maximum total size of the events of one revision, for a watch without `fragment`. A larger
+ * revision cancels the watch.
+ */
 const MAX_WHOLE_RESPONSE_BYTES = 128 * 1024 * 1024;
 
-/** Clients reconnect after this status and resume their watches. */
+/**
+ * The status that ends the stream of a client that does not read its responses. Clients reconnect
+ * after this status and resume their watches.
+ */
 const UNREAD: CallStatus = etcd(
   Status.UNAVAILABLE,
   'the client does not read the responses to its watch requests',
@@ -30,7 +36,7 @@ export interface SenderContext {
   readonly whole: WholeResponses;
 }
 
-/** A watch whose events are sent. */
+/** The state of a watch that `WatchSender` needs in order to send the watch's events. */
 export interface SentWatch extends EventStyle {
   readonly source: Watch;
   hadEvents: boolean;
@@ -126,7 +132,10 @@ export class WatchSender {
     else this.#transfer.notices.push(response);
   }
 
-  /** Sends the last response of a watch. Clients discard the fragments of a watch that ends. */
+  /**
+   * Sends the last response of a watch. This may interrupt a fragmented response, which is safe
+   * because clients discard the fragments of a watch that has ended.
+   */
   sendLastNotice(watch: SentWatch, notice: WatchNotice, revision: number): void {
     this.#waiting.delete(watch);
     this.sendNotice(watch.watchId, notice, revision);
@@ -203,7 +212,8 @@ export class WatchSender {
         if (transfer.bytes <= SMALL_RESPONSE_BYTES) return true;
         while (this.#transfer === transfer) {
           // If there is no room even for an empty response, the client has not read its earlier
-          // responses. Leave the queue, and join it again later.
+          // responses. Take this response out of the queue of `WholeResponses`, and add it again
+          // later.
           if (!this.#hasRoomFor([])) {
             void this.#changed.wait().then(() => this.context.whole.add(response));
             return false;

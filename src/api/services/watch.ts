@@ -89,7 +89,7 @@ export interface WatchStreamContext extends SenderContext {
   readonly clock: Clock;
 }
 
-/** A stream of the method Watch with its watches. */
+/** One gRPC stream of the Watch method, and the watches that the client has created on it. */
 export class WatchStream implements StreamListener {
   readonly sender: WatchSender;
   readonly #watches = new SeededMap<bigint, Subscription>();
@@ -309,7 +309,10 @@ function goText({ code, message }: CallStatus): string {
   return `rpc error: code = ${CODE_NAMES[code] ?? 'Unknown'} desc = ${message}`;
 }
 
-/** One watch of a stream. A compacted watch keeps its id until the client cancels it. */
+/**
+ * One watch of a stream. If a compaction ends the watch, its id stays in use until the client
+ * cancels it.
+ */
 class Subscription implements WatchListener, SentWatch {
   readonly prevKv: boolean;
   readonly fragment: boolean;

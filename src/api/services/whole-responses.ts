@@ -19,9 +19,10 @@ export interface WholeResponse {
 }
 
 /**
- * Joins the parts of large revisions for watches without `fragment`, which need a revision in one
- * response. Equal watches share the parts, but each joined response is a separate copy. So the
- * responses are built one at a time, and no faster than clients read them.
+ * Joins the parts of a large revision for watches without `fragment`, which must receive all events
+ * of a revision in one response. Identical watches share the parts, but each joined response is a
+ * separate copy. To limit memory, the responses are therefore built one at a time, and no faster
+ * than clients read them.
  */
 export class WholeResponses {
   readonly #queue = new Fifo<WholeResponse>();

@@ -310,7 +310,7 @@ function readPairs(page: Page): Pair[] {
   let end = 0;
   return Array.from(elementOffsets(page), (at) => {
     const keyAt = at + bytes.readUInt32LE(at + 4);
-    // If values could overlap, a small file could expand to any amount of data.
+    // Reject overlapping values, because they would let a small file expand to any amount of data.
     if (keyAt < end) throw damaged(`page ${id} has values that overlap`);
     const valueAt = keyAt + bytes.readUInt32LE(at + 8);
     end = valueAt + bytes.readUInt32LE(at + 12);
@@ -346,11 +346,14 @@ export interface Bucket {
 
 const PAGE_BYTES = 4096;
 /**
- * A leaf spans many pages, so that the unused space in its last page does not matter. bbolt splits
- * such a leaf when it modifies it.
+ * The minimum size of a leaf. Leaves span many pages, so that the unused space in the last page of
+ * each leaf is negligible. bbolt splits such a large leaf when it modifies it.
  */
 const MIN_LEAF_BYTES = 128 * 1024;
-/** A single branch page lists all leaves of a bucket, and its element count has only 16 bits. */
+/**
+ * The maximum number of leaves per bucket. A single branch page lists them all, and its element
+ * count has only 16 bits.
+ */
 const MAX_LEAVES = 60_000;
 
 /**
@@ -409,7 +412,10 @@ function planLayout({ maxPairs, maxBytes, maxKeyBytes }: Bucket) {
   return { leafBytes, maxPages: leafPages + (leaves > 1 ? branchPages : 0) };
 }
 
-/** All leaves but the last have at least `leafBytes`. An empty bucket has one empty leaf. */
+/**
+ * Groups the pairs of a bucket into leaves. All leaves but the last have at least `leafBytes`. An
+ * empty bucket has one empty leaf.
+ */
 async function* splitIntoLeaves(bucket: Bucket): AsyncIterable<Pair[]> {
   const { leafBytes } = planLayout(bucket);
   let pairs: Pair[] = [];
@@ -428,7 +434,10 @@ async function* splitIntoLeaves(bucket: Bucket): AsyncIterable<Pair[]> {
   yield pairs;
 }
 
-/** The values of a branch are the ids of pages. `buckets` is a leaf whose values are buckets. */
+/**
+ * Encodes a page. In a branch page, the values are the ids of child pages. The kind `buckets` means
+ * a leaf whose values are buckets.
+ */
 function encodePage(
   id: number,
   kind: 'leaf' | 'branch' | 'buckets',

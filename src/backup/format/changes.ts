@@ -22,7 +22,7 @@ export const MAX_BUMPED_REVISION = 2 ** 52;
 /**
  * The highest revision that a backup may have. It is far above MAX_BUMPED_REVISION, so that later
  * backups of a bumped cluster can be restored, and it leaves room for new revisions below 2^53. The
- * same limit applies to other counters.
+ * same limit applies to the auth revision and to the version of a key.
  */
 export const MAX_REVISION = 1.5 * MAX_BUMPED_REVISION;
 

@@ -70,8 +70,9 @@ const NEWEST_FORMAT = '3.7.0';
 export const FIRST_ENTRY = { index: 1, term: 1 };
 
 /**
- * The size of one write during a restore. It should not be small, because each write is synced, nor
- * large, because a member sends no heartbeats while it builds a batch.
+ * The size of one write during a restore. Much smaller writes would be slow, because each one is
+ * synced. Much larger ones would delay heartbeats, because a member sends none while it builds a
+ * batch.
  */
 const BATCH_BYTES = 1024 * 1024;
 
@@ -131,8 +132,8 @@ export interface Census {
   readonly users: number;
   readonly isAuthEnabled: boolean;
   /**
-   * Estimates of the quota that the keys use without their history, and of the memory that they
-   * need.
+   * `dataBytes` estimates how much of the storage quota the keys use without their history.
+   * `memoryBytes` estimates the memory that the keys need.
    */
   readonly dataBytes: number;
   readonly memoryBytes: number;
@@ -157,8 +158,8 @@ export class EtcdBackup {
   readonly #orphans = new StringMap<Revision>();
 
   /**
-   * @param leaseMask if it is not 0, each lease gets a different id, so that a client that still
-   *   renews the old id does not keep alive restored keys that it does not know about
+   * @param leaseMask if it is not 0, each lease is restored under a new id. Otherwise a client that
+   *   still renews the old id would keep alive restored keys that it does not know about
    */
   constructor(
     private readonly file: BboltFile,
@@ -167,7 +168,7 @@ export class EtcdBackup {
     if (!file.has('key')) {
       throw new SnapshotStreamError('this is a bbolt database, but not an etcd backup');
     }
-    // A later format may contain data that a restore would drop without noticing.
+    // Reject a newer format, because it may contain data that a restore would silently drop.
     const format = this.#value('meta', 'storageVersion')?.toString() ?? NEWEST_FORMAT;
     if (lowestVersion([format, NEWEST_FORMAT]) !== format) {
       throw new NewerFormatError(
@@ -213,8 +214,8 @@ export class EtcdBackup {
    * Counts the content of the backup, and estimates the memory that it needs. Call it before a
    * restore, because a member would crash if the content does not fit into its heap.
    *
-   * @param maxMemoryBytes counting stops above this estimate, because counting also needs memory
-   *   for the keys
+   * @param maxMemoryBytes counting stops once the estimate exceeds this limit, because the counting
+   *   itself also keeps the keys in memory
    */
   census(maxMemoryBytes: number): Census {
     return runToEnd(this.censusInSteps(maxMemoryBytes));
@@ -389,7 +390,7 @@ export class EtcdBackup {
     return { table: 'auth', key: SETTINGS_KEY, value: AuthSettings.encode(settings) };
   }
 
-  /** The user keeps the password hash from etcd (see api/auth/passwords.ts). */
+  /** Converts a user. etcd's password hash is kept unchanged (see api/auth/passwords.ts). */
   #user(name: Buffer, value: Buffer): KvWrite {
     const { password, roles, options } = EtcdUser.decode(value);
     const user = {

@@ -1,6 +1,6 @@
 /*
- * The last step of a restore into a running cluster. Every member does it with its own copy of the
- * backup, and all must get the same result (src/kv/restore.ts, docs/design/backups.md).
+ * The last step of a restore into a running cluster. Every member performs this step with its own
+ * copy of the backup, and all must get the same result (src/kv/restore.ts, docs/design/backups.md).
  */
 import {
   AuthSettings,
@@ -152,8 +152,8 @@ async function mergedAuth(store: KvStore, restored: readonly KvWrite[]): Promise
   const highest = Math.max(present.revision, former.revision);
   const value = AuthSettings.encode({
     isEnabled: present.isEnabled || former.isEnabled,
-    // Do not raise the initial revision, because `--initial-root-password-file` recognizes by it
-    // that the store has never had users.
+    // If the auth revision still has its initial value, keep it, because that value tells
+    // `--initial-root-password-file` that the store has never had users.
     revision: highest === FIRST_AUTH_REVISION ? highest : highest + 1,
   });
   writes.set(toText(SETTINGS_KEY), { table: 'auth', key: SETTINGS_KEY, value });

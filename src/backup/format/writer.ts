@@ -93,8 +93,8 @@ async function* changePairs(view: View, state: StateRecord): AsyncIterable<Itera
     }
   }
   for await (const page of view.scan('revision')) yield toPairs(page);
-  // After --bump-revision, the latest revision has no change. An empty record is added for it,
-  // because etcdutl takes the revision of a backup from its last record.
+  // After --bump-revision, no key was changed at the latest revision, so that revision has no
+  // record. Add an empty one, because etcdutl takes the revision of a backup from its last record.
   if (last < state.revision) yield [[revisionKey(state.revision), Buffer.alloc(0)]];
 }
 
@@ -123,8 +123,8 @@ function authBuckets(records: readonly AuthRecord[]): Record<string, Bucket> {
 }
 
 /**
- * If the finished and the scheduled compact revision differ, etcd completes the compaction when it
- * starts.
+ * Returns the pairs of the bucket `meta`. If the finished and the scheduled compact revision
+ * differ, etcd completes the compaction when it starts.
  */
 function metaPairs(state: StateRecord, clusterId: bigint): Pair[] {
   const compaction = (name: string, revision: number): Pair[] =>

@@ -85,8 +85,8 @@ export async function restoreBackup(restore: Restore): Promise<number> {
       return revision;
     });
   } catch (thrown) {
-    // Removes the directories that this call created, innermost first. A directory that is not
-    // empty is in use by another process.
+    // Remove the directories that this call created, innermost first. Ignore failures, because a
+    // directory that is not empty is in use by another process.
     for (const path of [...missing].sort().reverse()) await rmdir(path).catch(() => undefined);
     throw thrown;
   }
@@ -103,7 +103,7 @@ async function requireEmpty(path: string, paths: readonly string[]): Promise<voi
   );
 }
 
-/** Locks the directories during the restore. Empties them if it fails. */
+/** Restores the backup while the directories are locked. Empties them if the restore fails. */
 async function fillOrEmpty(
   dataDir: string,
   walDir: string | null,

@@ -7,7 +7,7 @@ import type { Disk } from '../../storage/disk.js';
 import { createMemberStore } from '../../storage/member-store.js';
 import { type EtcdBackup, FIRST_ENTRY, inBatches } from '../format/reader.js';
 
-/** A member, and the cluster that it is restored in or has joined. */
+/** A member, and the cluster that it belongs to after a restore or a join. */
 export interface ClusterMember {
   readonly memberId: bigint;
   readonly clusterId: bigint;
@@ -24,7 +24,7 @@ export interface RestoreOptions extends ClusterMember {
   readonly bumpRevision: number;
   /** See TimelineRecord. */
   readonly restoredFrom?: readonly bigint[];
-  /** Raises the alarm RESTORED. */
+  /** If set, the restored cluster starts with the alarm RESTORED. */
   readonly automaticRestore?: StateRecord['automaticRestore'];
   /**
    * If true, a member refuses to start in the directory after a crash during the restore. Otherwise

@@ -9,12 +9,16 @@ import type { ClusterMember } from './new-member.js';
  * restores it, and the others receive the data from that member (docs/design/backups.md).
  */
 
-/** A message names at most this many backups. */
+/**
+ * The maximum number of backups that are listed in the message that asks the operator to choose.
+ */
 const MAX_LISTED = 10;
 /** The rank of an offer whose `--restore-from` is a file. */
 const NAMED = 2;
 
-/** The `--backup-dir` and `--restore-from` of a member without data. */
+/**
+ * Finds and restores the backups in `--backup-dir` and `--restore-from`, for a member without data.
+ */
 export interface Restorer {
   readonly offer: RestoreOffer;
   /**
@@ -39,8 +43,8 @@ export interface Candidate {
 export interface Choice {
   readonly location: string;
   /**
-   * The skipped backups that may have newer data, because they are damaged or because an operator
-   * chose a different one.
+   * The backups that may have newer data, but were skipped because they are damaged or because an
+   * operator chose a different one.
    */
   readonly passedOver: readonly string[];
   /** The errors of locations that could not be read, and that may also have newer backups. */
@@ -64,8 +68,8 @@ export function chooseBeginning(candidates: readonly Candidate[]): Beginning {
   const offers = all.filter((offer) => rank(offer) === highestRank);
   const offered = offers.flatMap(({ locations }) => locations);
   const newest = highestRank === NAMED ? eachNameOnce(offered) : newestAmong(offered);
-  // Wait for a location that cannot be read, because it may have a newer backup. A missing path has
-  // no backups, so it is an obstacle only if no backup was found elsewhere.
+  // If a location cannot be read, wait until it can, because it may have a newer backup. A missing
+  // path has no backups, so it is an obstacle only if no backup was found elsewhere.
   const obstacles = offers.filter(
     ({ problem, isUnknown }) => problem && (isUnknown || newest.length === 0),
   );
@@ -110,7 +114,7 @@ export function newestAmong(locations: readonly string[]): string[] {
   return [...last.map(({ name }) => name), ...eachNameOnce(others)];
 }
 
-/** Files with the same name count as copies. */
+/** Keeps one location per file name, because files with the same name are assumed to be copies. */
 function eachNameOnce(locations: readonly string[]): string[] {
   return [...groupBy(locations, lastSegment).values()].flatMap((copies) => copies.slice(0, 1));
 }

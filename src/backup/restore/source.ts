@@ -55,7 +55,7 @@ export class RestoreSource implements Restorer {
   offer;
   #found: Found[] = [];
   #refreshAt = -Infinity;
-  /** The versions of the files that were rejected. */
+  /** The `fileVersion` of each file that was found to be damaged. */
   readonly #damaged = new Set<string>();
 
   constructor(private readonly parts: RestoreSourceParts) {

@@ -37,9 +37,9 @@ export async function readBackupKeys(path: string) {
      */
     async *decrypt(chunks: AsyncIterable<Buffer>, location: string) {
       /**
-       * Collects the errors that do not mean that the backup is damaged. They are tracked here
-       * because the age library has no error classes by which its own errors could be told apart
-       * from them.
+       * Collects the errors that have another cause than a damaged backup. They must be remembered
+       * here, because the age library has no error classes that would distinguish its own errors
+       * from these.
        */
       const failures: Error[] = [];
       const fail = (error: Error): never => {

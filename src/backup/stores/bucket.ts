@@ -93,8 +93,8 @@ export class BackupBucket implements FileStore {
       const input = { Bucket, Prefix, Delimiter: '/', ContinuationToken: token };
       const page = await this.#send('', (options) => this.#s3.listObjectsV2(input, options));
       listedBytes += Math.max(JSON.stringify(page).length, MIN_PAGE_BYTES);
-      // The SDK parses any web page as an empty bucket, which would make a cluster bootstrap
-      // without data.
+      // Reject a response that is not a listing. The SDK would parse any web page as an empty
+      // bucket, which would make a cluster bootstrap without data.
       if (!page.Name && !page.Contents) throw invalid('got no listing (is this an S3 server?)');
       for (const { Key = '', LastModified, Size = 0 } of page.Contents ?? []) {
         if (!Key.startsWith(Prefix)) throw invalid('the listing ignores the prefix');

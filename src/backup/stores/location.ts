@@ -113,10 +113,11 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
         'to use it anyway, give it a plain name such as backup.db',
     );
   }
-  // Reject a name that claims to follow a timeline which the content does not record, if that
-  // timeline still has backups. Such a name can be genuine, because `timelinesBefore` also puts
-  // rival timelines into names. Rejecting it does no harm, because a restore waits anyway while
-  // those timelines have backups.
+  // The name may list earlier timelines (`after`) that the origin recorded inside the file does not
+  // list. If the store still has backups of such a timeline, reject the file, because a false name
+  // would make a restore pass over those backups. The name may well be genuine, because
+  // `timelinesBefore` also lists timelines that ran at the same time. But in that case a restore
+  // waits for an operator anyway, so the rejection does no harm.
   const unproven = claimed.after.filter((id) => !found.after.includes(id));
   if (file.isNamed || unproven.length === 0) return;
   const stored = scheduledAmong((await files.list()) ?? []);

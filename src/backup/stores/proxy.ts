@@ -8,8 +8,8 @@ export function readVariable(...names: string[]): string | undefined {
 }
 
 /**
- * Returns the proxy for a URL, following the same rules as Go, and therefore as etcd. @throws
- * ConfigError
+ * Returns the proxy for a URL, following the same rules as Go, and therefore as etcd.
+ * @throws ConfigError
  */
 export function proxyFor(url: URL): URL | undefined {
   const name = url.protocol === 'https:' ? 'HTTPS_PROXY' : 'HTTP_PROXY';
@@ -28,7 +28,10 @@ export function proxyFor(url: URL): URL | undefined {
   throw new ConfigError(`${name}: expected a URL such as http://HOST:PORT`);
 }
 
-/** @param exception `*`, a domain with an optional port, an address, or a range of addresses */
+/**
+ * Whether an entry of NO_PROXY matches this host and port.
+ * @param exception `*`, a domain with an optional port, an address, or a range of addresses
+ */
 function covers(exception: string, host: string, port: string): boolean {
   const [, network = '', bits] = /^(.+)\/(\d+)$/.exec(exception) ?? [];
   const family = isIP(network);

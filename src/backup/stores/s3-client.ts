@@ -85,7 +85,10 @@ export function createS3Client(): Sdk.S3 {
   return client;
 }
 
-/** The SDK is an optional peer dependency, which bundlers must not try to resolve. */
+/**
+ * Loads the SDK with `createRequire`, because it is an optional peer dependency, which bundlers
+ * must not try to resolve.
+ */
 function loadSdk(): typeof Sdk {
   // On Node.js 20, the SDK would write a notice about its future releases into the log.
   process.env['AWS_SDK_JS_NODE_VERSION_SUPPORT_WARNING_DISABLED'] ??= 'true';
@@ -116,7 +119,10 @@ function readKeys() {
   );
 }
 
-/** A request to the store has failed. Other errors of the SDK concern the credentials. */
+/**
+ * A request to the store has failed. If the SDK throws any other error, it has failed to get
+ * credentials.
+ */
 export class RequestError extends Error {
   /** Undefined if there was no response. */
   readonly status: number | undefined;

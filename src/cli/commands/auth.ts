@@ -203,7 +203,10 @@ export const accessCommands: readonly Command[] = [
   }),
 ];
 
-/** The key range of a permission. An empty key, which is not allowed there, becomes a zero byte. */
+/**
+ * The key range of a permission. A permission cannot have an empty key, so an empty key becomes a
+ * zero byte.
+ */
 function permittedRange(flags: Values<typeof rangeFlags>, args: readonly string[]) {
   const { key, rangeEnd } = rangeFields(flags, args);
   return { key: key || '\0', rangeEnd };

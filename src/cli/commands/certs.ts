@@ -52,7 +52,8 @@ function parseMember(text: string): CertificateOwner {
     );
   }
   const name = checkName(separator < 0 ? (hosts[0] ?? '') : text.slice(0, separator));
-  // The member's certificate would authenticate it as root, who may do everything.
+  // Refuse the name root, because the member's certificate would authenticate it as the root user,
+  // who may do everything.
   if (name === 'root') {
     throw badArguments('a member cannot be named root; did you mean --clients root?');
   }
@@ -69,7 +70,7 @@ function parseClients(text: string): CertificateOwner[] {
 }
 
 const isMember = ({ hosts }: CertificateOwner): boolean => hosts.length > 0;
-/** All pods of the Helm chart share a certificate with a wildcard. */
+/** Whether this is the wildcard certificate that all pods of the Helm chart share. */
 const isForPods = ({ hosts }: CertificateOwner): boolean =>
   hosts.some((host) => host.startsWith('*.'));
 const isForMachine = (holder: CertificateOwner): boolean => isMember(holder) && !isForPods(holder);
@@ -78,7 +79,10 @@ function shellWord(text: string): string {
   return /^[\w.,:@/-]+$/.test(text) ? text : `'${text.replaceAll("'", "'\\''")}'`;
 }
 
-/** How to use a certificate: a configuration file for a member, shell commands otherwise. */
+/**
+ * Formats the instructions for using a certificate: a configuration file if it belongs to a member,
+ * and shell commands otherwise.
+ */
 function formatSettings(own: Issued, all: readonly Issued[]): string {
   const { name, folder } = own;
   const addresses = (port: number) =>

@@ -363,7 +363,10 @@ function alarmLines(alarms: readonly AlarmMember[]): string[] {
   );
 }
 
-/** Includes the alarms that only raftkv has, which a request for all alarms omits. */
+/**
+ * Lists all alarms. The alarm types that only raftkv has are requested separately, because a
+ * request for all alarms omits them.
+ */
 async function listAlarms(client: Client): Promise<AlarmResponse> {
   const list = (alarm: AlarmType) => client.call(MaintenanceService.Alarm, { alarm });
   const usual = await list(AlarmType.NONE);

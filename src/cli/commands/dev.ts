@@ -116,7 +116,7 @@ async function prepare(
 function startChild(layout: Layout, command: readonly string[]) {
   const log = fs.openSync(layout.logFile, 'a');
   const logStart = fs.fstatSync(log).size;
-  // With a process group of its own, the server does not receive Ctrl-C.
+  // Start the server in its own process group (`detached`), so that it does not receive Ctrl-C.
   const server = spawn(process.execPath, command, { stdio: ['ignore', log, log], detached: true });
   fs.closeSync(log);
   return { ...layout, server, logStart, ended: once(server, 'close') };
@@ -136,8 +136,9 @@ function readStartError({ logFile, logStart }: Child): string | undefined {
 }
 
 /**
- * Returns a function that looks up the member's metrics, which are NaN if it does not respond.
- * Unlike a gRPC call, /metrics needs no login.
+ * Fetches the member's metrics, and returns a function that looks one up by name. All values are
+ * NaN if the member does not respond. It uses /metrics because, unlike a gRPC call, that needs no
+ * login.
  */
 async function readMetrics({ clientPort }: Layout): Promise<(name: string) => number> {
   const url = new URL(`http://127.0.0.1:${clientPort}/metrics`);

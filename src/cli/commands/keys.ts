@@ -84,7 +84,7 @@ export function getRequest({ args, flags }: Operation<typeof getFlags>) {
     limit: flags.limit,
     revision: flags.rev,
     serializable: !flags.consistency.isLinearizable,
-    // The server returns keys in ascending order unless asked otherwise.
+    // Ask for no sorting if ascending key order is wanted, because that is the server's default.
     sortOrder:
       sortTarget === SortTarget.KEY && sortOrder === SortOrder.ASCEND ? SortOrder.NONE : sortOrder,
     sortTarget,
@@ -155,7 +155,10 @@ export const putFlags = {
   'ignore-lease': toggle('update the key with its current lease'),
 };
 
-/** @param stdin has the value if it is not an argument. @throws Failure */
+/**
+ * @param stdin the stream to read the value from, if it is not given as an argument
+ * @throws Failure
+ */
 export async function putRequest(
   { args: [key = '', text], flags }: Operation<typeof putFlags>,
   stdin?: NodeJS.ReadableStream,

@@ -12,7 +12,9 @@ import { badArguments, ExitCode, Failure } from '../failure.js';
 import { parseDuration, parseLeaseId, toggle } from '../flags.js';
 import { alignedLines, note, plainMessage, writeLine } from '../output.js';
 
-/** With -w json, etcdctl prints the fields of the header beside those of a lease. */
+/**
+ * Merges the header and the fields of a lease into one object, as etcdctl prints them with -w json.
+ */
 const flat = (header: ResponseHeader, fields: object) => ({
   ...plainMessage(ResponseHeader, header),
   ...fields,

@@ -74,8 +74,9 @@ export function planReplacement(
 }
 
 /**
- * The ID of the failed member, or 0 if an interrupted run has already removed it. In that case the
- * given name matches either no member or the new member.
+ * Returns the ID of the failed member, or 0 if an interrupted run has already removed it. After
+ * such a run, `text` matches no member, or matches only the new member because it has the same
+ * name.
  * @throws Failure
  */
 export function findFailed(
@@ -190,7 +191,8 @@ export const replaceMember = defineCommand({
         ? new Failure(ExitCode.interrupted, 'interrupted')
         : explain(thrown, globals);
       if (failure === null) throw thrown;
-      // Suggest the ID, because a member's name is no longer known after it has been removed.
+      // Tell the user to give the ID next time, because a member can no longer be found by name
+      // after it has been removed.
       const how =
         isId(failed) || failedId === 0n ? '' : `, with ${formatId(failedId)} as the failed member`;
       throw new Failure(

@@ -29,7 +29,8 @@ import { interruption } from '../processes.js';
 import { saveAt, saveToFile } from './snapshot-save.js';
 
 /**
- * Each disk needs room for three copies: the uploaded file, its records, and LevelDB's rewrites.
+ * Each member's disk needs room for three times the size of the backup: for the uploaded file, for
+ * the restored records, and for LevelDB's compactions.
  */
 const COPIES = 3;
 /** How long the command waits for the first scheduled backup of the new timeline. */
@@ -150,7 +151,10 @@ async function describeConsequences(
   return `${lines.join('\n')}\n`;
 }
 
-/** Resolves as `restoreCluster` does. */
+/**
+ * Runs the restore. Resolves to the new revision, or to null if restoring the backup has enabled
+ * authentication.
+ */
 async function execute(
   client: Client,
   backup: Backup,

@@ -102,7 +102,8 @@ export async function saveAt(
     await saveTo(file);
     const fullName = (backup: EtcdBackup) => nameFor(time, backup) + store.suffix;
     const stored = name ?? (await withBackup(file, { skipHashCheck: true }, fullName));
-    // The file is opened only when the store starts reading, so that its errors have a listener.
+    // Open the file only when the store starts reading it. If it were opened earlier, the read
+    // stream could emit an error before anything listens for it.
     const chunks: AsyncIterable<Buffer> = {
       [Symbol.asyncIterator]: () => createReadStream(file, { signal })[Symbol.asyncIterator](),
     };
@@ -112,8 +113,8 @@ export async function saveAt(
 }
 
 /**
- * Fails if the cluster encrypts its backups. A restore that has a key does not accept an
- * unencrypted backup from a folder, and would wait instead.
+ * Fails if the cluster encrypts its backups. An unencrypted backup in the folder could block a
+ * later restore, because a member with a backup key refuses such a file and waits.
  */
 async function requireUnencryptedBackups(globals: Globals, folder: string): Promise<void> {
   const answer = await send(globals, ClusterStatusService.Members, {}).catch((thrown: unknown) => {
@@ -153,7 +154,10 @@ export async function saveToFile(
   return version;
 }
 
-/** Output cannot be taken back, so only the exit code shows whether the snapshot is complete. */
+/**
+ * Writes a snapshot to stdout. What has been written cannot be taken back after an error, so only
+ * the exit code shows whether the snapshot is complete.
+ */
 async function saveToStdout(globals: Globals): Promise<void> {
   if (isatty(STDOUT)) throw badArguments('a snapshot is binary; redirect it to a file or pipe');
   const hash = createHash('sha256');
@@ -174,7 +178,7 @@ function writeAll(fd: number, blob: Uint8Array): void {
     try {
       at += writeSync(fd, blob, at);
     } catch (thrown) {
-      // Standard output may be a non-blocking pipe.
+      // Standard output may be a non-blocking pipe. If it is full, wait and try again.
       if ((thrown as NodeJS.ErrnoException).code !== 'EAGAIN') throw thrown;
       Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, FULL_PIPE_WAIT_MS);
     }
@@ -209,8 +213,8 @@ function receive(
 }
 
 /**
- * Returns the options with only the best endpoint. Among those that respond, it prefers voters,
- * then members that have a leader, then the highest revision.
+ * Returns the options with only the best endpoint. Among the members that respond, it prefers
+ * voters, then members that have a leader, then the member with the highest revision.
  */
 async function selectLatest(globals: Globals, options?: CallOptions): Promise<Globals> {
   if (globals.endpoints.length === 1) return globals;

@@ -55,7 +55,8 @@ export async function* stream<Reply>(
     for (;;) {
       const { value, done } = await reader.read().catch(throwUnreachable);
       if (done) return;
-      // Split only the new chunk, because one line can span many chunks.
+      // Split only the new chunk instead of all pending text. One line can span many chunks, and
+      // would otherwise be scanned again for each of them.
       const lines = value.split('\n');
       lines[0] = rest + lines[0]!;
       rest = lines.pop()!;
@@ -91,7 +92,10 @@ function parseFailure(text: string): Failure {
   }
 }
 
-/** @param token the token of the failed request. The user may have logged in since it was sent */
+/**
+ * @param token the token that the failed request used. It differs from the current token if the
+ *   user has logged in since the request was sent
+ */
 function throwFailure({ code, message = 'unknown error' }: Failure, token?: string): never {
   const isRejected = code === UNAUTHENTICATED || TOKEN_ERRORS.includes(message);
   if (isRejected && token === session.value?.token) {

@@ -39,8 +39,8 @@ const UNPRINTABLE = /[\p{Cc}\p{Zl}\p{Zp}\\]/gu;
 const NOT_ASCII = /[^ -[\]-~]/g;
 
 /**
- * Text in which `\xff` stands for a byte that cannot be shown, and `\\` for a backslash. `parseKey`
- * is the inverse.
+ * Converts a key to text for display. In that text, `\xff` stands for a byte that cannot be shown,
+ * and `\\` for a backslash. `parseKey` is the inverse.
  */
 export function showKey(key: Bytes): string {
   if (key.search(NOT_ASCII) < 0) return key; // almost all keys

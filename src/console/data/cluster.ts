@@ -51,7 +51,7 @@ export interface Finding {
 }
 
 interface Verdict {
-  /** Whether the cluster can commit writes. If it cannot, no change is possible. */
+  /** Whether the cluster can commit writes. If it cannot, the user cannot change anything. */
   readonly serves?: boolean;
   readonly summary: Finding;
   readonly findings?: readonly Finding[];
@@ -62,8 +62,8 @@ interface MembersResponse {
   readonly responding_member_id: string;
   readonly members?: readonly Member[];
   /**
-   * Missing if the request reached a member that runs 0.3.0, which can happen behind a load
-   * balancer.
+   * The overall assessment of the cluster's health. It is missing if the request reached a member
+   * that runs raftkv 0.3.0, which can happen behind a load balancer.
    */
   readonly verdict?: Verdict;
 }

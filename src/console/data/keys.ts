@@ -100,7 +100,10 @@ async function writeIf(key: Bytes, compare: object[], writes: object[]): Promise
   return { isSaved: succeeded, ...parseState({ ...responses.at(-1)?.response_range, header }) };
 }
 
-/** Writes the key if it is still as in `base`. If `base` is null, the key must not exist. */
+/**
+ * Writes the key, provided that it has not changed since `base` was read. If `base` is null, the
+ * key must not exist.
+ */
 export function saveKey(key: Bytes, value: Bytes, base: KeyEntry | null, lease = base?.lease) {
   return writeIf(key, [isAt(key, base?.modRevision ?? 0)], [put(key, value, lease ?? '0')]);
 }
@@ -169,8 +172,9 @@ export async function* followKey(key: Bytes, signal: AbortSignal): AsyncGenerato
 }
 
 /**
- * How long to collect the history of a deleted key. Its last revision is unknown, so we cannot tell
- * when the watch has delivered all events.
+ * How long to watch for the past versions of a deleted key. The revision of the deletion is
+ * unknown, so the console cannot tell when the watch has delivered all events, and stops after this
+ * time.
  */
 const LAST_EVENT_MS = 1_000;
 

@@ -71,14 +71,17 @@ export interface Participant extends LeasedKey {
   readonly label: Label | null;
 }
 
-/** What a client of raftkv says about itself, in the key `<name>@<id of its lease>`. */
+/**
+ * The details that a raftkv client publishes about itself. They are stored in the key
+ * `<name>@<id of its lease>`.
+ */
 interface Label {
   readonly host: string;
   readonly pid: number;
   readonly since: Date;
 }
 
-/** The maximum number of leases without a lock that are read again in one refresh. */
+/** Limits how many leases that belong to no lock are read again in one refresh. */
 const MAX_REREAD = 50;
 /** The maximum number of new leases that are read in one refresh. */
 const MAX_NEW = 500;
@@ -88,8 +91,8 @@ const MAX_NEW = 500;
  * etcd's clients and raftkv's use the same keys. Each lease needs a request of its own, so only the
  * leases of locks are read each time, and the other leases are read in rotation.
  *
- * @param leases the result of earlier calls, which this call updates. The most recently read lease
- *   is the last one
+ * @param leases the leases that earlier calls have read, with the most recently read one last. This
+ *   call updates the map
  */
 export async function readCoordination(leases: Map<string, LeaseDetails>, signal: AbortSignal) {
   const ids = new Set(await readLeaseIds(signal));
@@ -111,7 +114,7 @@ export async function readCoordination(leases: Map<string, LeaseDetails>, signal
     if (participant) participants.push(participant);
   });
   participants.sort((a, b) => a.entry.createRevision - b.entry.createRevision);
-  // A lock and a claim of `once` can have the same name.
+  // Group the claims of `once` separately, because a lock and a claim can have the same name.
   const queues = groupBy(participants, ({ name, kind }) => `${name}\0${kind === 'once'}`);
   return {
     /** The participants of each lock or election. The first one holds the lock, or leads. */
@@ -144,7 +147,10 @@ function isBookkeeping({ key, lease }: LeasedKey): boolean {
   return key.endsWith(`@${hexId(lease.id)}`) || key.includes('/@raftkv/');
 }
 
-/** Whether the key marks a running job. Such a key holds its `Label` in its own value. */
+/**
+ * Whether the key marks a running job. Such a key has the `Label` as its value, so there is no
+ * separate label key.
+ */
 function isJobRun({ key }: LeasedKey): boolean {
   return key.includes('/@raftkv/job/active/runs/');
 }

@@ -10,7 +10,10 @@ const PAGE = 200;
  * keys costs a request of its own.
  */
 const MIN_CHILDREN = 40;
-/** A folder at this depth lists all its keys, without further folders. Limits the recursion. */
+/**
+ * A folder at this depth lists all its keys, without further folders. This limits the depth of
+ * recursion.
+ */
 const MAX_DEPTH = 32;
 const UPDATE_DELAY_MS = 100;
 
@@ -53,7 +56,10 @@ export class KeyTree {
   revision = 0;
   /** The children of the root and of all open folders, sorted by path. */
   readonly rows = signal<readonly Row[]>([]);
-  /** For each request in flight, the changes that its response may not contain. */
+  /**
+   * For each request in flight, the changes that have arrived since it was sent. They are applied
+   * again after its response, which may not contain them.
+   */
   readonly #missed = new Set<KeyEvent[]>();
   #isUpdateDue = false;
 
@@ -68,12 +74,13 @@ export class KeyTree {
 
   /**
    * Returns the index of a row. If that row has disappeared, returns the index of the next row, or
-   * of the closed folder that contains it.
+   * of the closed folder that now hides the missing row.
    */
   indexOf({ path, parent }: Row): number {
     const rows = this.rows.peek();
     const at = search(rows, path);
-    // A key that equals its folder's prefix has the same path as the folder, and is the next row.
+    // A key such as `a/` has the same path as its folder `a/`. The search then finds the folder,
+    // and the key is in the row after it.
     if (parent.isOpen && rows[at]?.folder === parent) return at + 1;
     const before = rows[at - 1]?.folder;
     if (before && !before.isOpen && path.startsWith(before.prefix)) return at - 1;
@@ -111,7 +118,8 @@ export class KeyTree {
         if (row.folder?.isOpen) addRows(row.folder);
       }
       if (parent.next === null) return;
-      // `reveal` may have added a folder beyond the children that are loaded.
+      // Put the placeholder after the last child. That child can be beyond `parent.next`, because
+      // `reveal` adds folders that loading has not reached yet.
       const last = parent.children.at(-1);
       const path = last && last.path >= parent.next ? pathAfter(last) : parent.next;
       rows.push({ path, parent, isPlaceholder: true });
@@ -138,7 +146,8 @@ export class KeyTree {
           this.#missed.delete(missed),
         );
         const last = entries.map(({ key }) => this.#add(folder, key)).at(-1);
-        // The next request skips the other keys of the last subfolder.
+        // If the page ended inside a subfolder, continue after that subfolder. Its other keys are
+        // not needed until it is opened.
         const next = hasMore && last ? pathAfter(last) : ALL_FOLLOWING;
         const isComplete = next === ALL_FOLLOWING || !next.startsWith(folder.prefix);
         folder.next = isComplete ? null : next;

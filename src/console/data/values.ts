@@ -24,7 +24,8 @@ const MAX_SUMMARY = 200;
 
 /**
  * Decodes a value for editing, or returns null if a text field would change it. A text field turns
- * all line endings into `\n`, so they can be restored only if the value uses a single kind.
+ * all line endings into `\n`, so the original endings can be restored only if they are all of the
+ * same kind.
  */
 function editableText(value: Bytes): string | null {
   const text = decodeText(value);

@@ -92,7 +92,10 @@ function Queue({ participants: [holder, ...waiting] }: { readonly participants: 
   );
 }
 
-/** The time at which this page first saw each key. etcd's clients store no timestamps. */
+/**
+ * The time at which this page first saw each key. It serves to estimate the age of keys from etcd's
+ * clients, which store no timestamps.
+ */
 const firstSeen = new Map<string, number>();
 
 function describeClient({ key, kind, entry, lease, label }: Participant) {

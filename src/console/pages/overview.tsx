@@ -108,7 +108,10 @@ function Notice(finding: Finding) {
   );
 }
 
-/** The role to show for a voter that is not the current leader, by the Raft role it reports. */
+/**
+ * Maps the Raft role that a voter reports to the role that the page shows. It is not used for the
+ * current leader.
+ */
 const ROLES = {
   leader: 'another leader',
   follower: 'follower',
@@ -127,7 +130,8 @@ function MemberCard(member: Member) {
   const { serves, summary, findings = [] } = verdict.value;
   const role = describeRole(member);
   const isDown = !status && [summary, ...findings].some((one) => one.member_ids?.includes(id));
-  // Only the leader accepts a transfer of leadership.
+  // Offer to transfer the leadership only if the leader serves this page, because other members
+  // refuse that request.
   const canLead =
     status && !member.is_learner && role !== 'leader' && leader.value === serving.value;
   return (

@@ -15,8 +15,8 @@ interface SeenEvent extends KeyEvent {
 }
 
 /**
- * Returns a function for `useFollowed` that yields the latest changes, the newest first. After an
- * interruption, it continues where it stopped.
+ * Returns a function for `useFollowed` that yields the latest changes, the newest first. If that
+ * function is called again after an interruption, it resumes after the last revision that it saw.
  */
 function followChanges(prefix: Bytes) {
   const end = endOfPrefix(prefix);

@@ -5,8 +5,8 @@ import { Failure } from './elements.js';
 import { useAction } from './hooks.js';
 
 /**
- * With `--console=read-only`, the console offers no changes. The cluster checks the permissions of
- * the user in any case.
+ * True with `--console=read-only`. The console then hides the controls that change anything. In
+ * both modes, the cluster checks the user's permissions.
  */
 export const isReadOnly = !!document.querySelector(
   'meta[name="raftkv-console"][content="read-only"]',
@@ -19,7 +19,7 @@ interface DialogContent {
 
 /**
  * The dialog that is open. Pages pass it to their data hooks as a dependency, so that they reload
- * when a dialog closes and show its changes at once.
+ * when a dialog closes and at once show the changes that the user made in it.
  */
 export const openDialog = signal<DialogContent | null>(null);
 
@@ -33,8 +33,8 @@ export function Dialog({ title, children }: DialogContent) {
   useEffect(() => {
     const opener = document.activeElement as HTMLElement | null;
     ref.current?.showModal();
-    // Return the focus to the opener. The browser does this itself only if the dialog is closed
-    // before it is removed from the DOM.
+    // Return the focus to the element that opened the dialog. The browser would do that by itself
+    // only if the dialog were closed before being removed from the DOM.
     return () => opener?.focus();
   }, []);
   return (
@@ -101,13 +101,14 @@ interface DialogButtonProps extends Omit<FormProps, 'action'> {
   readonly title?: string;
   readonly action?: string;
   readonly class?: string;
-  /** The button is also offered by a read-only console. */
+  /** If true, the button is shown even in a read-only console. */
   readonly changesNothing?: boolean;
 }
 
 /**
- * A button that opens a dialog with a form, which closes when the action has succeeded. The dialog
- * keeps the properties that the button had when it was clicked, so it acts on what the user saw.
+ * A button that opens a dialog with a form. The dialog closes when the action has succeeded. It
+ * keeps the props that the button had when it was clicked, so the action applies to the data that
+ * the user saw.
  */
 export function DialogButton({ label, title = label, ...props }: DialogButtonProps) {
   if (isReadOnly && !props.changesNothing) return null;

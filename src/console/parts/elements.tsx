@@ -25,7 +25,7 @@ export function Loading({ failure }: FailureProps) {
 
 interface FactProps {
   readonly name: string;
-  /** Explains the name. */
+  /** A tooltip that explains `name`. */
   readonly title?: string;
   readonly children: ComponentChildren;
 }

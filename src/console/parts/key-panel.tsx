@@ -124,14 +124,15 @@ interface EditorProps {
 }
 
 /**
- * Edits the value as text. Saving succeeds only if the key has not changed since it was shown.
- * Otherwise the editor shows both versions for comparison.
+ * Edits the value as text. Saving succeeds only if the key has not changed since it was shown. If
+ * it has changed, the editor shows the user's version and the stored version for comparison.
  */
 function Editor({ path, current, onWritten }: EditorProps) {
   const [edit, setEdit] = useState<Edit | null>(null);
   const saving = useAction();
   /**
-   * The version that the text is based on. Without edits, changes by other clients appear at once.
+   * The version of the key that the text is based on. Until the user edits the text, this is the
+   * current version, so changes by other clients appear at once.
    */
   const base = edit ? edit.base : current;
   /** The format that the user has chosen, or null to detect it from the value. */

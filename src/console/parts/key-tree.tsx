@@ -38,7 +38,10 @@ export function Tree({ prefix, separator }: TreeProps) {
     if (index !== focused) setFocus(rows[index]!);
     scrollTo(list.current!, index);
   };
-  /** Each row is a single DOM element, to keep it cheap: scrolling draws dozens per frame. */
+  /**
+   * Renders a row as a single DOM element. Rows must be cheap, because scrolling draws dozens of
+   * them per frame.
+   */
   const renderRow = (row: Row, index: number) => {
     const { path, parent, folder } = row;
     if (row.isPlaceholder) return <Placeholder key={index} tree={tree} row={row} />;
@@ -100,7 +103,7 @@ function rowStyle({ parent }: Row) {
   return { height: `${ROW_HEIGHT}px`, paddingLeft: `${8 + parent.depth * 16}px` };
 }
 
-/** Scrolls as little as necessary. */
+/** Scrolls the row at `index` into view, moving the list as little as possible. */
 function scrollTo(list: HTMLElement, index: number): void {
   const top = index * ROW_HEIGHT;
   const lowest = top + ROW_HEIGHT - list.clientHeight;
@@ -147,7 +150,8 @@ function usePosition(tree: KeyTree) {
       const { row, index } = anchor.current;
       const now = tree.indexOf(row);
       if (list.current.scrollTop > 0) list.current.scrollTop += (now - index) * ROW_HEIGHT;
-      // At the top of the list, new keys push the others down, but the focused row stays in view.
+      // If the list is scrolled to the top, let new keys push the other rows down, and scroll only
+      // as far as needed to keep the anchor row in view.
       else if (now !== index) scrollTo(list.current, now);
     }
     updateAnchor();
@@ -241,7 +245,10 @@ function Placeholder({ tree, row }: { readonly tree: KeyTree; readonly row: Row 
  */
 const MAX_CHANGES_PER_SECOND = 500;
 
-/** Adds and removes keys as clients change them. Returns true when there are too many changes. */
+/**
+ * Adds and removes keys as clients change them. Returns true if it has stopped doing so because the
+ * rate of changes exceeded MAX_CHANGES_PER_SECOND.
+ */
 function useLiveChanges(tree: KeyTree): boolean {
   const isTooBusy = useRef(false);
   useFollowed(async function* (signal) {

@@ -25,7 +25,10 @@ interface Progress {
 
 interface SearchEverywhereProps {
   readonly text: Bytes;
-  /** True if no key begins with the text, which then probably occurs in the middle of a key. */
+  /**
+   * True if no key begins with `text`. The user is then probably looking for text in the middle of
+   * a key.
+   */
   readonly hasNoPrefixMatch: boolean;
 }
 

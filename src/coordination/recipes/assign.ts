@@ -26,7 +26,7 @@ import { callBack, type Claim, createClaim, Participant, supervise, WorkControl 
  * Each replica has one lease, with these keys below `<name>/@raftkv/assign/`:
  *
  *   replicas/<lease id>   the items that the replica lists
- *   items/<item>          the replica owns the item. The create revision is its token
+ *   items/<item>          the replica owns the item. The create revision is the fencing token
  *
  * Invariant: a replica creates an item's key only if that key does not exist, works on the item
  * only while it holds the key, and deletes the key only after the work has ended. shares.ts decides
@@ -46,7 +46,10 @@ const MAX_ITEM_LENGTH = 1_000;
 const ROUND_DELAY_MS = 20;
 /** How long a round may start and stop work before it yields, so that the lease can be renewed. */
 const SLICE_MS = 10;
-/** Half of the default limit on operations per transaction, because nested operations count too. */
+/**
+ * The number of writes per transaction. It is half of the server's default limit on operations,
+ * because each write can be a nested transaction, whose operations also count toward the limit.
+ */
 const WRITES_PER_TXN = 64;
 
 /** The options of {@link Coordinator.assign}. */
@@ -70,15 +73,19 @@ const ITEMS = rule(
   'an array or another iterable of strings',
   (value) => typeof value === 'object' && Symbol.iterator in Object(value),
 );
-/** Rejects lone surrogates, because they would come back from the cluster as another character. */
+/**
+ * The rule for the name of an item. It rejects lone UTF-16 surrogates, because UTF-8 cannot encode
+ * them and the cluster would return a different character.
+ */
 const ITEM = rule(
   `a well-formed string of at most ${MAX_ITEM_LENGTH} characters`,
   (value) => typeof value === 'string' && value.length <= MAX_ITEM_LENGTH && !/\p{Cs}/u.test(value),
 );
 
 /**
- * An item that this replica owns. Its signal also fires with `COORDINATION_REASSIGNED`, when the
- * item must go to another replica or is no longer listed.
+ * An item that this replica owns. Its signal fires for the same reasons as that of any claim. In
+ * addition, it fires with `COORDINATION_REASSIGNED` when the item must move to another replica or
+ * is no longer listed.
  */
 export interface AssignedItem extends Claim {
   /** One of the items of `assign`. */
@@ -197,15 +204,15 @@ class ItemOwner {
   readonly #itemPrefix: string;
   readonly #keys: LiveMap<string>;
   /**
-   * An entry stays until `#keys` shows that its key is gone, so that a released item is not started
-   * again.
+   * The items that this replica owns. A released item stays in this map until `#keys` shows that
+   * its key is gone. Otherwise the outdated key would make the replica start the item's work again.
    */
   readonly #owned = new Map<string, OwnedItem>();
   /** Caches the decoded lists, because each round needs all of them. */
   readonly #lists = new WeakMap<Entry<string>, ItemList>();
   readonly #changed = new Condition();
   #hasChanged = true;
-  /** The items that this replica has published last. */
+  /** The list of items that this replica published most recently. */
   #listed: readonly Item[];
 
   constructor(
@@ -242,7 +249,8 @@ class ItemOwner {
     const watchEnded = this.#keys.signal;
     const removeListeners = [
       onAnyAbort([lease.signal, watchEnded], ({ reason }) => this.#loseAll(reason)),
-      // Stop the work without waiting for a round, because a round needs the cluster.
+      // When the assignment is closed, stop the work at once. Do not leave that to the next round
+      // of rebalancing, which cannot run while the cluster is unavailable.
       onAbort(closed, () => void this.#stopAndClose()),
     ];
     await runner.runWhileLeased(lease, [watchEnded], (operation) => this.#balance(operation));
@@ -321,7 +329,10 @@ class ItemOwner {
     }
   }
 
-  /** Starts and stops work, and returns the writes to send. They do no harm if they arrive late. */
+  /**
+   * Runs one round of rebalancing: starts and stops work, and returns the writes to send. These
+   * writes are safe even if they reach the cluster late.
+   */
   async #round(): Promise<Operations> {
     const { id, leaseId: lease } = this.lease;
     const key = this.#replicaPrefix + id;
@@ -422,7 +433,7 @@ class ItemOwner {
   /**
    * Runs the work of an item. Resolves only after the stop signal has fired, so the replica keeps
    * the item even if the work returns earlier.
-   * @param earlier the work that this process has begun for the item with an earlier lease
+   * @param earlier the work on the same item that this process began under an earlier lease
    */
   async #work(owned: OwnedItem, earlier: Promise<void> | undefined): Promise<void> {
     const { runner, lease } = this;

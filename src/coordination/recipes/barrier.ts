@@ -6,8 +6,8 @@ import { ifCreatedAt } from '../values.js';
 import { WAIT, Wait, type WaitOptions } from './watch.js';
 
 /**
- * Blocks waiting clients until it is lifted. It is a key without a lease, so it remains after a
- * crash of its owner.
+ * Blocks waiting clients until it is lifted. The barrier is a key without a lease, so it stays in
+ * place even if the client that created it crashes.
  */
 export class Barrier {
   /** @internal */

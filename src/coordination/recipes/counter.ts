@@ -44,9 +44,9 @@ export class Counter {
   }
 
   /**
-   * Adds to the value and returns the sum. Each call needs a read and a write, and the calls of one
-   * coordinator run one at a time. After an error with `maybeApplied`, the amount may have been
-   * added.
+   * Adds to the value and returns the sum. Each call needs a read and a write, and a coordinator
+   * runs its calls for the same counter one at a time. After an error with `maybeApplied`, the
+   * amount may have been added.
    *
    * @param amount an integer, which can be negative. Default: 1
    * @throws {@link CoordinationError} `COORDINATION_BAD_VALUE` if the key holds no integer or the

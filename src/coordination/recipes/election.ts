@@ -136,7 +136,10 @@ export function leader(
   const candidates = candidateKeys(name);
   const newCandidate = newKeyFilter(candidates);
   return iterate(context, options, async function* (operation) {
-    /** The revision of the last yielded value, or undefined if there was no leader. */
+    /**
+     * The mod revision of the leader's key that was last yielded. It is undefined if the last yield
+     * reported no leader, and 0 before the first yield.
+     */
     let yielded: number | undefined = 0;
     for (;;) {
       const { header, kvs } = await readOldest(context.client, candidates, 1, operation.request);
@@ -145,7 +148,8 @@ export function leader(
         yield first && { value: first.value.toString(), token: first.createRevision };
       }
       yielded = first?.modRevision;
-      // The next candidate leads when the key of the leader is deleted.
+      // If there is a leader, wait until its key changes or is deleted. Otherwise wait for a new
+      // candidate.
       await untilEvent(operation, header.revision + 1, first ? { key: first.key } : newCandidate);
     }
   });

@@ -10,12 +10,13 @@ export async function findHolder(operation: Operation, name: string): Promise<Ho
   const holder =
     (await lockHolder(operation, anyLockKeys(name))) ?? (await claimHolder(operation, name));
   if (holder !== undefined) return holder;
-  // Try each slash as the separator, because both names and items can contain slashes.
+  // `name` may be `<assignment>/<item>` or `<job>/<tick>`. Try each slash as the separator, because
+  // names and items can contain slashes themselves.
   for (const { index } of name.matchAll(/\//g)) {
     for (const folder of [ITEM_KEYS, RUN_KEYS]) {
       const key = name.slice(0, index) + folder + name.slice(index + 1);
       const kv = await readIfPermitted(operation, key);
-      // The values of these keys are labels.
+      // The key of an item or a run has its label as its value, so pass it as both owner and label.
       if (kv !== undefined && kv.lease !== 0n) return toHolder(kv, kv);
     }
   }

@@ -11,10 +11,10 @@ import type { Operations } from '../values.js';
 
 /*
  * A label says which process holds a lock, a leadership or a claim of `once`, and since when. The
- * label is stored in a separate key, `<name>@<lease id>`, because other clients read the values of
- * the election and `once` keys themselves. The label's key is not below `<name>/`, where etcd's
- * clients would mistake it for a candidate. It is attached to the holder's lease, and is deleted
- * with that lease.
+ * label is stored in a separate key, `<name>@<lease id>`, because the key of an election or of
+ * `once` already has a value that other clients read. The label's key is not below `<name>/`, where
+ * etcd's clients would mistake it for a candidate. It is attached to the holder's lease, and is
+ * deleted with that lease.
  */
 
 /**
@@ -38,8 +38,9 @@ export function putLabel(context: Context, name: string, lease: bigint): Operati
 }
 
 /**
- * Sends a transaction that includes the operations in `label`. If permission is denied, it retries
- * without them, because the user's permissions may cover only the keys of the recipe itself.
+ * Calls `send`, which sends a transaction, with the operations that write the label. If permission
+ * is denied, calls `send` again without them, because the user may be permitted to write the
+ * recipe's own keys but not the label's key.
  */
 export async function withLabel<T>(
   label: Operations,

@@ -19,16 +19,26 @@ const DEFAULT_MAX_ATTEMPTS = 5;
 const DEFAULT_BACKOFF_MS = 10_000;
 const DEFAULT_RUN_TIMEOUT_MS = 60 * 60_000;
 const DEFAULT_CATCH_UP_WINDOW_MS = 48 * 60 * 60_000;
-/** The minimum of `catchUpWindowMs`. With less, ticks could be skipped during an election. */
+/**
+ * The minimum of `catchUpWindowMs`. With a shorter window, ticks could be skipped while the cluster
+ * elects a leader.
+ */
 const MIN_CATCH_UP_WINDOW_MS = 10_000;
-/** Limited because each replica reads the keys of all running ticks after each change. */
+/**
+ * The maximum of `concurrency`. It is limited because each replica reads the keys of all running
+ * ticks after each change.
+ */
 const MAX_CONCURRENCY = 100;
 /**
- * The job's cursor and the replicas' clock readings are written at least this often, even if no
- * tick is due. If the schedule is changed, the new one therefore starts from a recent time.
+ * The job's cursor (the time up to which ticks have been handled) and the replicas' clock readings
+ * are written at least this often, even if no tick is due. This keeps the cursor recent, so that a
+ * changed schedule does not run ticks from long ago.
  */
 const CHECKPOINT_MS = 10 * 60_000;
-/** The maximum number of failed ticks that a job keeps. They must fit into one transaction. */
+/**
+ * The maximum number of failed ticks that a job keeps. It is limited because the job may have to
+ * record all of them in one transaction.
+ */
 export const MAX_FAILED_TICKS = 100;
 export const NO_RESULT = 'its process ended or lost its lease';
 const RESTORED = 'the cluster was restored or repaired, so the tick may have run already';
@@ -56,7 +66,7 @@ export interface JobOptions {
    */
   readonly backoffMs?: number | undefined;
   /**
-   * How long one attempt can run, in milliseconds. Then its signal fires with
+   * How long one attempt can run, in milliseconds. After that time, its signal fires with
    * `COORDINATION_TIMEOUT`. Default: one hour.
    */
   readonly timeoutMs?: number | undefined;
@@ -74,7 +84,7 @@ export interface JobOptions {
    * Receives the same errors as the coordinator's logger:
    * - each failed attempt on this replica;
    * - `COORDINATION_GAVE_UP` for ticks that are given up or skipped, on one of the replicas;
-   * - errors from the schedule and requests that the cluster refused, with `tick` undefined.
+   * - errors of the schedule function, and refusals by the cluster. For both, `tick` is undefined.
    */
   readonly onError?: ((error: Error, tick: Date | undefined) => void) | undefined;
 }
@@ -124,8 +134,9 @@ export type Step = {
   | { readonly kind: 'skip'; readonly first: number }
   | { readonly kind: 'begin'; readonly tick: number }
   /**
-   * Gives up `ticks`, which `what` describes for the error message. If `tick` is not set, the step
-   * also removes the records of all ticks that have begun.
+   * Records `ticks` as failed, so that they are not attempted again. `what` is the phrase that
+   * names these ticks in the error message. If `tick` is not set, the step also removes the records
+   * of all ticks that have begun.
    */
   | {
       readonly kind: 'giveUp';
@@ -193,8 +204,8 @@ function latestTick(schedule: Schedule, first: number, until: number): number {
 }
 
 /**
- * Groups the clock readings by host. A restarted replica has two readings until its old lease
- * expires.
+ * Groups the clock readings by host. A host can have several readings: for example, a restarted
+ * replica has two until its old lease expires.
  */
 export function readingsByHost({ clocks }: JobState): Stored<Reading>[][] {
   return [...groupBy(clocks.values(), ({ host }) => host).values()];
@@ -223,20 +234,21 @@ function reachedByMost(times: readonly number[]): number {
 export function clockDueAt(schedule: Schedule, state: JobState, self: string, now: number): number {
   const own = state.clocks.get(self);
   if (own === undefined || own.time > now || predatesRestore(own, state, now)) return now;
-  // A new job has no cursor yet. Its start time is taken from the first clock readings, so do not
-  // replace them until the cursor exists.
+  // A new job has no cursor yet. The job's start time is taken from the first clock readings, so do
+  // not replace these readings until the cursor exists.
   if (state.cursor === undefined) return Infinity;
   const waiting = nextTick(schedule, state.cursor);
   const tick = waiting > own.time ? waiting : tickAfter(schedule, own.time);
-  // This call only checks the schedule. It throws if the schedule ignores its argument, because the
-  // ticks of such a schedule would never become due.
+  // Call the schedule once more, only to validate it. `tickAfter` throws if the schedule ignores
+  // its argument. Without this check, the ticks of such a schedule would never become due.
   if (tick < Infinity) tickAfter(schedule, tick);
   return Math.min(tick, own.time + CHECKPOINT_MS);
 }
 
 /**
- * Returns the step to take after a restore. The restore may have erased the record that some ticks
- * have run, so the step gives up all ticks that could be affected.
+ * Returns the step to take after the cluster was restored from a backup. Some ticks may have run
+ * after the backup was taken, and the cluster no longer knows which. The step therefore gives up
+ * all ticks that could be affected.
  */
 export function restoreStep(
   { schedule }: Policy,

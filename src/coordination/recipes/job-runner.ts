@@ -65,8 +65,8 @@ const LATE_MS = 10_000;
 const LATE_WARNING_INTERVAL_MS = 60_000;
 /**
  * If `close()` interrupts an attempt, the tick is handed over to another replica, and the attempt
- * does not count. This is the limit on such handovers per tick. Without it, work that crashes its
- * process would be retried forever if the process calls `close()` when it crashes.
+ * does not count. This constant limits such handovers per tick. Without a limit, work that crashes
+ * its process would be retried forever if the process's crash handler calls `close()`.
  */
 const MAX_FREE_HANDOVERS = 10;
 
@@ -86,14 +86,20 @@ export class JobRunner extends Participant {
    * earlier leases.
    */
   readonly #attempts = new Set<Attempt>();
-  /** When the backoff of each tick ends, on the monotonic clock. Keyed by its record's revision. */
+  /**
+   * The time on the monotonic clock at which the backoff of each tick ends. The map is keyed by the
+   * mod revision of the tick's record.
+   */
   #backoffEnds = new Map<number, number>();
-  /** The cursor as it was last read. A cursor that has moved back since then reveals a restore. */
+  /**
+   * The cursor as it was last read. If a later read finds the cursor at an earlier time, the
+   * cluster has been restored from a backup.
+   */
   #lastCursor: JobState['cursor'];
   #quietUntil = -Infinity;
   /**
-   * Until when this replica waits for the clock readings of other hosts. Undefined if another host
-   * has published one.
+   * The time until which this replica waits for the clock readings of other hosts before it trusts
+   * its own clock. Undefined if another host has published a reading.
    */
   #aloneUntil: number | undefined;
   /**
@@ -101,9 +107,12 @@ export class JobRunner extends Participant {
    * scheduled after this time cannot have run before the restore.
    */
   #restoreSeenAt: number | undefined;
-  /** Ends the wait of the current round. */
+  /** Aborting this controller wakes the loop if it is waiting for a change. */
   #woken = new AbortController();
-  /** When `job()` was called, on the monotonic clock. Undefined once the job has had a cursor. */
+  /**
+   * When `job()` was called, on the monotonic clock. It is needed only for a new job, and becomes
+   * undefined once this replica has seen the job's cursor.
+   */
   #newSince: number | undefined;
 
   constructor(
@@ -140,9 +149,9 @@ export class JobRunner extends Participant {
       try {
         for (;;) await this.#round(operation, lease);
       } catch (thrown) {
-        // Withdraw the clock reading only if the schedule is faulty. If the cluster refuses
-        // requests, all hosts are affected. If they all withdrew their readings, the first host to
-        // recover would find itself alone and trust its own clock.
+        // Withdraw the clock reading only if the schedule is faulty, not if the cluster refuses
+        // requests. Refusals affect all hosts, and if all hosts withdrew their readings, the first
+        // one to recover would find itself alone and trust its own clock.
         if (hasCode(thrown, 'COORDINATION_BAD_ARGUMENT')) await withdrawClock(operation);
         throw thrown;
       }
@@ -151,7 +160,8 @@ export class JobRunner extends Participant {
     await Promise.race([
       Promise.all([...this.#attempts].map((attempt) => attempt.recorded)),
       new Promise<void>((resolve) => onAbort(lease.signal, resolve)),
-      // If the cluster keeps refusing to record a result, stop waiting one TTL after the work ends.
+      // Do not wait forever if the cluster keeps refusing to record a result: give up one lease TTL
+      // after the work has ended.
       this.untilEnded().then(() => context.clock.sleep(lease.ttlMs, lease.signal)),
     ]);
     // If the lease was lost, revoke it only after the work has ended, so that other replicas do not
@@ -195,7 +205,8 @@ export class JobRunner extends Participant {
     else this.#aloneUntil ??= clock.now() + ALONE_MS;
     const waitsUntil = this.#aloneUntil ?? -Infinity;
     const decidedAt = clock.now();
-    // Use this host's own clock for the time of a restore only if there are no other hosts.
+    // Note when this replica first saw a restore, but only if there are no other hosts. With other
+    // hosts, the time that they agree on counts as the time of the restore.
     const isAloneAfterRestore = this.#aloneUntil !== undefined && this.#isRestored(state, now);
     this.#restoreSeenAt = isAloneAfterRestore ? (this.#restoreSeenAt ?? now) : undefined;
     const time = decidedAt < waitsUntil ? undefined : agreedTime(state, now);
@@ -230,7 +241,8 @@ export class JobRunner extends Participant {
   }
 
   /**
-   * Updates the backoffs. A tick's backoff begins when this replica sees that it is not running.
+   * Updates the backoffs. A tick's backoff begins when this replica first sees that the tick is no
+   * longer running.
    */
   #updateBackoffs({ ticks, runs }: JobState, lease: Lease): void {
     const firstMs = this.policy.backoffMs;
@@ -246,7 +258,10 @@ export class JobRunner extends Participant {
     }
   }
 
-  /** The latest time that this replica has seen in the cursor. */
+  /**
+   * Returns the latest time that the cursor is known to have reached. After a restore, the cursor
+   * that this replica read earlier can be ahead of the current one.
+   */
   #reached({ createRevision, time }: Stored<Cursor>): number {
     const last = this.#lastCursor;
     return last?.createRevision === createRevision ? Math.max(last.time, time) : time;
@@ -271,7 +286,9 @@ export class JobRunner extends Participant {
       this.context.clock.now() < (this.#backoffEnds.get(revision) ?? -Infinity);
     const step = nextStep(policy, state, time, isBackingOff);
     if (step?.kind !== 'begin') return step;
-    // Work from an earlier lease may still be stopping, or its result may still be in flight.
+    // Do not begin the tick if this replica is at its concurrency limit or still has an attempt for
+    // the tick. The cluster's keys may not show such an attempt, because work from an earlier lease
+    // may still be stopping, or its result may still be in flight.
     const attempts = [...this.#attempts];
     const isBusy = attempts.length >= policy.concurrency;
     return isBusy || attempts.some(({ tick }) => tick === step.tick) ? null : step;
@@ -364,11 +381,11 @@ export class JobRunner extends Participant {
 
   /**
    * Writes a step, unless another replica has changed the cursor or the step's tick since `state`
-   * was read. Closing the job does not interrupt the write: it may already have counted an attempt,
-   * which this replica must then hand over to another one.
+   * was read. Closing the job does not interrupt the write. The write may already have counted an
+   * attempt, and this replica must learn of that in order to hand the tick over to another replica.
    *
-   * @param witnessKey a key that the transaction reads last. It shows which replica won, even if
-   *   the client has repeated the request after a lost response
+   * @param witnessKey a key that the transaction reads last. It shows which replica's write
+   *   succeeded, even if the client has repeated the request after a lost response
    */
   async #commit(lease: Lease, state: JobState, step: Step, writes: Operations, witnessKey: string) {
     const { context, keys } = this;
@@ -402,7 +419,10 @@ class Attempt {
   readonly #runKey: string;
   readonly #tickKey: string;
   readonly #control = new WorkControl();
-  /** The write that removes this attempt from the attempt count. Set when the job is closed. */
+  /**
+   * The write that hands the tick over to another replica, and removes this attempt from the
+   * attempt count. It is set if the job is closed while the work runs.
+   */
   #handover: Promise<void> | undefined;
 
   constructor(
@@ -431,7 +451,8 @@ class Attempt {
     const control = this.#control;
     const tick = toDate(this.tick);
     const cleanUps = [
-      // Names the tick in the log if its work outlasts closeGraceMs.
+      // Register the tick with the coordinator, so that the warning about work that outlasts
+      // `closeGraceMs` names this tick.
       context.closing.waitFor(tickKey(`${name}/`, this.tick), lease.signal),
       onAbort(lease.signal, () => control.lose(lease.signal.reason)),
       onAbort(closed, () => {
@@ -467,7 +488,8 @@ class Attempt {
       // always loses its lease, and would otherwise be repeated by one replica after another.
       const failedKey = tickKey(job.keys.failed, this.tick);
       const success = [opDelete(this.#tickKey), opDelete(failedKey), release];
-      // Retry while keeping the run key, because giving up would make the tick run again.
+      // Keep the run key and retry until the success is recorded. Otherwise the tick would run
+      // again.
       return job.repeatUntilDone(job.context.signal, () => this.#write({ success }));
     }
     const update = this.#update(this.attempt, this.handovers, shortText(error.message));

@@ -12,9 +12,10 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
  * The keys of a job, below `<name>/@raftkv/job/`:
  *
  *   active/cursor             all ticks up to this time have begun or were skipped
- *   active/clocks/<lease id>  a recent reading of the clock of a replica, with its lease
- *   active/ticks/<tick>       the tick has begun and is not done. Counts its attempts
- *   active/runs/<tick>        a replica runs the tick, with its lease. The value is a label
+ *   active/clocks/<lease id>  a recent reading of a replica's clock, attached to its lease
+ *   active/ticks/<tick>       the tick has begun and is not done. The value counts its attempts
+ *   active/runs/<tick>        a replica is running the tick. The key is attached to that replica's
+ *                             lease, and its value is a label (see holder.ts)
  *   failed/<tick>             the tick was given up
  *
  * A tick that is done has no key, and neither does a tick that has not begun. So the number of keys
@@ -26,8 +27,8 @@ import { RESERVED, RUN_KEYS } from './own-keys.js';
 
 /**
  * If the revision has grown by more than this per millisecond, the cluster must have been restored.
- * A restore sets the revision as if there had been twice as many writes per millisecond, while a
- * busy cluster reaches only half as many.
+ * The threshold lies between the two cases: a restore raises the revision as if there had been 100
+ * writes per millisecond, while a busy cluster reaches only about 25.
  */
 const MAX_WRITES_PER_MS = 50;
 const CLOCK_TOLERANCE_MS = 2_000;
@@ -142,9 +143,9 @@ export function deleteAll(prefix: string) {
 }
 
 /**
- * Whether the cluster was restored or repaired after the stamp was written. The etcd API has no
- * field for this. But such a cluster has either a different ID, or a revision that has grown faster
- * than writes could have raised it (see src/kv/timeline.ts).
+ * Whether the cluster was restored or repaired after the stamp was written. The etcd API does not
+ * report this directly. However, a restored or repaired cluster has either a different ID, or a
+ * revision that has grown faster than writes could have raised it (see src/kv/timeline.ts).
  */
 export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: number): boolean {
   const ageMs = Math.abs(now - stamp.time) + CLOCK_TOLERANCE_MS;
@@ -152,7 +153,10 @@ export function predatesRestore(stamp: Stored<Stamp>, state: JobState, now: numb
   return stamp.clusterId !== state.clusterId || state.revision - stamp.modRevision >= maxWrites;
 }
 
-/** Converts the keys `<prefix><tick>`, and ignores all others. */
+/**
+ * Converts each key of the form `<prefix><tick>` with `convert`, and returns the results by tick.
+ * Other keys are ignored.
+ */
 function byTick<T>(prefix: string, kvs: readonly KeyValue[], convert: (kv: KeyValue) => T) {
   const found = new Map<number, T>();
   for (const kv of kvs) {

@@ -101,8 +101,8 @@ export class Job implements AsyncDisposable {
         throw badArgument(`job ${name} has not reached tick ${formatTime(time)} yet`);
       }
       const isKnown = ticks.has(time) || (await readFailed(operation, keys)).has(time);
-      // Accept recorded ticks without asking the schedule. A schedule that adds an interval to its
-      // argument would fail this check even for a real tick.
+      // Check the time against the schedule only if the cluster has no record of this tick. With a
+      // schedule that adds an interval to its argument, even a real tick would fail the check.
       if (!isKnown && tickAfter(policy.schedule, time - 1) !== time) {
         throw badArgument(
           `${formatTime(time)} is not on the schedule of job ${name}: ` +

@@ -8,22 +8,22 @@ import { ifCreatedAt, isCreatedAt, type KeySelector, prefixRange } from '../valu
  * prefix. The keys form a queue, ordered by create revision. A key leaves the queue when it is
  * deleted or its lease expires.
  *
- * The coordinator's recipes use it through a client. The server's Lock and Election services use it
- * inside a member.
+ * This file has two users: the coordinator's recipes, which send their requests through a client,
+ * and the server's Lock and Election services, which run inside a member.
  */
 
-/** The key space, as the queue uses it. */
+/** The operations on the key-value store that the queue needs. */
 export interface QueueStore {
   /**
-   * Whether a serializable read, which needs no message to other members, is enough to show who
-   * owns a lock. Followers, new leaders and leaders that were paused can lag so far behind that
-   * they still have the key of a client whose lease has expired.
+   * Whether the store is known to be up to date, so that a serializable (local) read is enough to
+   * show who owns a lock. That is not always so: followers, new leaders and leaders that were
+   * paused can lag so far behind that they still have the key of a client whose lease has expired.
    */
   readonly isUpToDate: boolean;
   txn(txn: Txn): Promise<TxnResponse>;
   /**
-   * Returns the keys that block a key with this create revision, newest first. Without this method,
-   * every older key with the prefix blocks it, as in etcd.
+   * Returns the keys that block a key with this create revision, newest first. If a store omits
+   * this method, every older key with the prefix counts as blocking, as in etcd.
    * @param found older keys with the prefix, at most as many as there are permits
    */
   blockers?(found: readonly KeyValue[], createRevision: number): Promise<readonly KeyValue[]>;
@@ -73,7 +73,10 @@ export interface QueuePosition extends QueuedKey {
   readonly found: KeyValue | null;
 }
 
-/** Lease ids are written like Go's %x: without leading zeros, and a negative id has a sign. */
+/**
+ * Returns the queue key for a lease. The lease id is formatted as by Go's %x: in hexadecimal
+ * without leading zeros, and with a minus sign if it is negative.
+ */
 export function keyIn({ prefix }: QueueRules, lease: bigint): Buffer {
   return Buffer.concat([toBuffer(prefix), Buffer.from(lease.toString(16))]);
 }
@@ -91,8 +94,8 @@ export async function enqueue(
   also: Txn['success'] = [],
 ): Promise<QueuePosition> {
   const key = keyIn(rule, lease);
-  // If every older key blocks the new one, only the previous key matters. Reading it here saves
-  // waitForOwnership a request.
+  // If the lock has one permit and every older key blocks the new one, only the key just before the
+  // new one matters. Read that key here, so that `waitForOwnership` needs one request less.
   const readsPrevious = rule.permits === 1 && !store.blockers;
   const oldest = readKeys(rule, { sortOrder: 'ASCEND', limit: rule.permits });
   // The two newest keys are the key just created and its predecessor, provided that the operations
@@ -157,7 +160,10 @@ function untilReleased(
   });
 }
 
-/** Does not use `keysOnly`, because the response would then not contain the leases. */
+/**
+ * Returns an operation that reads the queue's keys, sorted by create revision. It does not use
+ * `keysOnly`, because the response would then not contain the leases.
+ */
 function readKeys({ blockedBy }: QueueRules, options: GetRequestOptions) {
   const { key, rangeEnd } = prefixRange(blockedBy);
   return opGet(key, { ...options, rangeEnd, sortTarget: 'CREATE' });

@@ -28,9 +28,9 @@ import { supervise } from './work.js';
 
 /*
  * Locks, semaphores and read-write locks. Locks use the same keys as etcd's Lock service, etcdctl
- * and Go's `concurrency` package, and read-write locks the same as Go's recipe, so that different
- * clients can share them. Unlike those clients, these locks wait only for keys that belong to the
- * same lock.
+ * and Go's `concurrency` package, and read-write locks use the same keys as the recipe of etcd's Go
+ * client, so that different clients can share a lock. Those clients wait for every older key below
+ * `<name>/`, whereas this implementation waits only for keys that belong to the same lock.
  */
 
 /** The options of {@link Coordinator.tryLock}. `signal` has no effect once the lock is acquired. */
@@ -57,7 +57,10 @@ export interface LockOptions extends TryLockOptions {
 const TRY_LOCK: Rules<TryLockOptions> = { ttlMs: is.positive, ...CALL };
 const LOCK: Rules<LockOptions> = { waitMs: is.number, ...TRY_LOCK };
 
-/** Go's read-write lock names its keys by the time in nanoseconds. */
+/**
+ * Matches a Unix time in nanoseconds. The read-write lock of etcd's Go client ends its keys with
+ * such a timestamp instead of a lease ID.
+ */
 const GO_TIME = /^\d{19}$/;
 
 /** Describes the lock that a client wants to acquire. */
@@ -87,8 +90,8 @@ export class Lock implements AsyncDisposable {
   /** The key that stands for this owner, in the namespace in which the lock was acquired. */
   readonly key: string;
   /**
-   * The fencing token. It is greater than the token of every earlier owner. Resources must reject
-   * writes with a smaller token.
+   * The fencing token. It is greater than the token of every earlier owner. A resource that the
+   * lock protects must reject writes whose token is smaller than the largest one that it has seen.
    */
   readonly token: number;
   /** The lease of `key`. Other keys with this lease are deleted when the lock ends. */
@@ -128,8 +131,8 @@ export class Lock implements AsyncDisposable {
     runUntil(untilClosed(context), [lease.signal], (operation) =>
       this.#watchKey(operation, position.revision),
     ).catch((thrown: unknown) => {
-      // If the coordinator has closed, the watch was expected to end, and closing revokes the
-      // lease.
+      // The lock counts as lost if its key cannot be watched. The exception is a closed
+      // coordinator, which ends the watch on purpose and revokes the lease itself.
       if (!closing.ended.aborted) {
         lease.lose(`key ${this.key} cannot be watched (${String(thrown)})`);
       }
@@ -142,7 +145,8 @@ export class Lock implements AsyncDisposable {
    * coordinator is closing and waits for the lock to be released.
    */
   get signal(): AbortSignal {
-    // Reading the lease's signal checks the clock, which may abort `#stop`.
+    // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
+    // has passed, and if so, `#stop` is aborted.
     void this.lease.signal;
     return this.#stop.signal;
   }
@@ -289,7 +293,7 @@ function readWriteKeys(name: string): OwnKeys {
 }
 
 function isReaderOrWriter(id: string, { lease, value }: KeyValue): boolean {
-  // The keys of plain locks and elections have other values.
+  // A key with any other value belongs to a plain lock or an election, not to a read-write lock.
   if (value.length > 0 && value.toString() !== READ_WRITE_LOCK_VALUE) return false;
   return namesLease(id, lease) || (lease !== 0n && GO_TIME.test(id));
 }
@@ -331,8 +335,8 @@ export async function acquire(
       const leaving = lease.close();
       // Wait for the revocation, because the caller's next attempt must not find this key.
       if (hasCode(thrown, 'COORDINATION_LOCK_TIMEOUT')) await leaving;
-      // Check for cancellation separately, because the caller's signal can also fire with
-      // COORDINATION_LEASE_LOST, for another lease.
+      // Start again only if this lock's own lease was lost. The error code alone does not show
+      // that, because the caller's signal can fire with COORDINATION_LEASE_LOST for another lease.
       const isCancelled = options.signal?.aborted === true || context.signal.aborted;
       const isLost =
         hasCode(thrown, 'COORDINATION_LEASE_LOST') || hasReason(thrown, 'LEASE_NOT_FOUND');
@@ -382,7 +386,8 @@ function queueStore(operation: Operation, { blockers, permits }: Wanted): QueueS
       if (found.length < permits) {
         return (await ownAmong(client, blockers, found, operation.request)).reverse();
       }
-      // With several permits, the release of any older key can make room.
+      // With one permit, it is enough to know the newest older key of this lock. With several
+      // permits, all older keys must be read, because the release of any of them can make room.
       if (permits === 1 && found.every((kv) => isOwn(blockers, kv))) return found;
       // Older keys can only disappear, so it is safe to read at a later revision than `found`.
       const { kvs } = await scanOldest(client, blockers, Infinity, operation.request);

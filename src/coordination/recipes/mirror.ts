@@ -27,9 +27,9 @@ export interface MirrorOptions extends Call {
    */
   readonly onUnreadable?: ((error: CoordinationError, key: string) => void) | undefined;
   /**
-   * The map is stale when it may be missing a write that is older than this, in milliseconds. The
-   * map checks this with four small reads per period. `Infinity` turns the checks off. Default:
-   * 10,000.
+   * The map counts as stale when it may be missing a write that is more than this many milliseconds
+   * old. To find out, the map sends four small reads in each such period. `Infinity` turns the
+   * checks off. Default: 10,000.
    */
   readonly staleAfterMs?: number | undefined;
   /**
@@ -272,7 +272,10 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
     }
   }
 
-  /** Checks freshness periodically, because a silent watch looks the same as a lost connection. */
+  /**
+   * Checks periodically whether the map is up to date. The watch alone cannot show that, because it
+   * is silent both when nothing changes and when the connection is lost.
+   */
   async #checkRepeatedly(key: Key, onStale: (isStale: boolean) => void): Promise<void> {
     const { clock } = this.#context;
     const { signal } = this;
@@ -295,7 +298,8 @@ export class LiveMap<T> implements ReadonlyMap<string, T>, AsyncDisposable {
       const call = { timeoutMs: wasStale ? this.#staleAfterMs : this.#freshMs };
       await run(this.#context, call, catchUp, signal).then(
         () => (this.#confirmedAt = sentAt),
-        // Ignore the error. `#confirmedAt` does not advance, so `isStale` eventually reports it.
+        // Ignore the error. If the checks keep failing, `#confirmedAt` does not advance, and the
+        // map eventually becomes stale.
         () => undefined,
       );
       report();

@@ -28,7 +28,10 @@ import { type Claim, createClaim, supervise } from './work.js';
  */
 
 const RUNNING = 'running';
-/** Long enough that a key named after a date is kept until that day has ended in all time zones. */
+/**
+ * The default of `keepMs`. It is long enough that a key named after a date is kept until that day
+ * has ended in all time zones.
+ */
 const DEFAULT_KEEP_MS = 48 * 60 * 60 * 1_000;
 /** The maximum lease TTL in etcd. */
 const MAX_KEEP_MS = 9e12;
@@ -37,7 +40,10 @@ const MAX_KEEP_MS = 9e12;
  * fraction of `keepMs`.
  */
 const SHARING_FRACTION = 0.05;
-/** Limited because an expiring lease deletes all its keys at once, which delays other requests. */
+/**
+ * The number of records per lease is limited because an expiring lease deletes all its keys at
+ * once, which delays other requests.
+ */
 const MAX_RECORDS_PER_LEASE = 5_000;
 /** The delay before a retry after the cluster has refused a record or its lease. */
 const RETRY_DELAY_MS = 1_000;
@@ -126,7 +132,9 @@ export async function claimHolder(operation: Operation, key: string): Promise<Ho
   return isClaim ? readHolder(operation, key, kv) : undefined;
 }
 
-/** All that is needed to run the work and to record its result. */
+/**
+ * The claim that this client holds, and the lease for the record that will mark the work as done.
+ */
 interface Claimed {
   readonly lock: Lock;
   recordLease: RecordLease;
@@ -239,8 +247,8 @@ async function renewOrGrant(operation: Operation, { id, ttlSeconds }: RecordLeas
 
 /**
  * While the work runs, keeps a lease ready for the record that will mark it as done. When the
- * sharing period of that lease ends, it switches to the current shared lease, because renewing the
- * old one would also extend the life of other records.
+ * sharing period of that lease ends, this function switches to the current shared lease, because
+ * renewing the old one would also extend the life of other records.
  */
 async function keepRecordLease(context: Context, claimed: Claimed, keepMs: number): Promise<void> {
   const { clock } = context;
@@ -256,7 +264,8 @@ async function keepRecordLease(context: Context, claimed: Claimed, keepMs: numbe
       await secure(current);
       claimed.recordLease = current;
     } catch {
-      // If this fails too, `recordAsDone` tries again, and reports its error.
+      // Fall back to the previous lease. If that fails too, `recordAsDone` tries again later, and
+      // reports the error if it also fails.
       await secure(claimed.recordLease).catch(() => undefined);
     }
   }

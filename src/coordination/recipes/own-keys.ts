@@ -32,8 +32,8 @@ export const READ_WRITE_LOCK_VALUE = '@raftkv/read-write-lock';
 export const PLAIN_LOCK_VALUE = '@raftkv/lock';
 
 /**
- * Whether the last segment of the name is `read` or `write`. The name needs no slash of its own,
- * because the namespace may end with one.
+ * Whether the last segment of the name is `read` or `write`. The bare names `read` and `write`
+ * match too, because the namespace in front of them may end with a slash.
  */
 export function endsLikeMode(name: string): boolean {
   return /(^|\/)(read|write)$/.test(name);
@@ -53,19 +53,25 @@ function keySuffix({ prefix }: OwnKeys, { key }: KeyValue): string {
 }
 
 /**
- * Whether the key has the form of the recipe's keys. This check is sufficient for a newly created
- * key, whose lease cannot have changed yet.
+ * Whether the key has the form of the recipe's keys. This check misses the key of an election
+ * leader that has changed its lease (see `ownAmong`), but it is sufficient for a newly created key.
  */
 export function isOwn(keys: OwnKeys, kv: KeyValue): boolean {
   return keys.matches(keySuffix(keys, kv), kv);
 }
 
-/** Whether the suffix is the key's own lease ID. npm's `etcd3` writes it in decimal digits. */
+/**
+ * Whether the suffix is the ID of the key's own lease. The ID may be hexadecimal, or decimal as the
+ * npm package `etcd3` writes it.
+ */
 export function namesLease(suffix: string, lease: bigint): boolean {
   return lease !== 0n && (suffix === lease.toString(16) || suffix === lease.toString());
 }
 
-/** Returns the recipe's keys among `kvs`, oldest first. Reads the history of ambiguous keys. */
+/**
+ * Returns the recipe's keys among `kvs`, oldest first. If a key may belong to an election leader
+ * that has changed its lease, this reads the key's first version to decide.
+ */
 export async function ownAmong(
   client: Client,
   keys: OwnKeys,
@@ -146,7 +152,7 @@ export async function scanOldest(
 ): Promise<GetResponse> {
   const { key, rangeEnd } = prefixRange(keys.prefix);
   for (;;) {
-    // Only the header of the first page has the revision at which all pages are read.
+    // Keep the first page, because only its header has the revision at which all pages are read.
     let first: GetResponse | undefined;
     let kvs: KeyValue[] = [];
     try {

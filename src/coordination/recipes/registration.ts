@@ -113,7 +113,8 @@ export class Registration<in T = string> implements AsyncDisposable {
   async update(value: T, call: Call = {}): Promise<void> {
     checkCall('update', {}, call);
     const before = this.#bytes;
-    // If the key must be registered again later, it gets the new value, even if this update fails.
+    // Store the new value first, so that it is used if the key must be registered again later. If
+    // this update fails, the old value is put back only if the cluster has rejected the write.
     this.#bytes = encodeValue(this.key, value, this.#codec);
     // If the lease is lost, `#keepRegistered` registers the key again with a new one.
     const put = (operation: Operation) =>

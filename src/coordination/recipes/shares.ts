@@ -3,14 +3,15 @@ import { groupBy } from '../../lib/group-by.js';
 
 /*
  * The policy of `assign`: which items a replica keeps and which it takes. Every replica computes
- * its part from the same keys, so there is no leader. Safety does not depend on this file.
+ * its part from the same keys, so there is no leader. A mistake in this file cannot give an item
+ * two owners, because assign.ts prevents that.
  *
  * Replicas can have different lists, for example during a deploy. Items that are listed by the same
  * set of replicas form a group, and each group is divided evenly among these replicas. The replicas
- * have a fixed order, and the first ones get the remainder. So no share grows when a replica joins,
- * and none shrinks when a replica leaves. The only items that move are those that a joining replica
- * gets or a leaving replica had. The order differs between assignments, so that their remainders go
- * to different replicas.
+ * have a fixed order, and if the division leaves items over, the first replicas get one more each.
+ * So no share grows when a replica joins, and none shrinks when a replica leaves. The only items
+ * that move are those that a joining replica gets or a leaving replica had. The order differs
+ * between assignments, so that the extra items do not always go to the same replicas.
  */
 
 const CHECKSUM_BYTES = 4;
@@ -18,7 +19,9 @@ const CHECKSUM_BYTES = 4;
 /** An item in the list of this replica. */
 export interface Item {
   readonly name: string;
-  /** Stands for the item in the lists that replicas publish, which keeps them small. */
+  /**
+   * The published lists contain this checksum instead of the item's name, which keeps them small.
+   */
   readonly checksum: number;
 }
 
@@ -67,8 +70,8 @@ export function computeShare(
   lists: readonly ItemList[],
   findOwner: (item: string) => string | undefined,
 ): Share {
-  // Order by a hash of the lease ID, because etcd assigns IDs in sequence and the order should
-  // differ between assignments.
+  // Order the replicas by a hash of their lease IDs, so that the order differs between assignments.
+  // The IDs themselves would tend to give the same order, because etcd assigns them in sequence.
   const rank = ({ lease }: ItemList) => crc32(Buffer.from(lease));
   const ordered = lists.toSorted((a, b) => rank(a) - rank(b));
   const groups = groupBy(items, ({ checksum }) =>
@@ -81,7 +84,8 @@ export function computeShare(
       group.map(({ name }) => name),
       findOwner,
     );
-    // Distribute the free items in order, so that replicas do not compete for them.
+    // Every replica distributes the free items in the same order, so that no two replicas try to
+    // take the same item.
     const free = byOwner.get(undefined) ?? [];
     for (const [position, { lease }] of replicas.entries()) {
       const quota = Math.ceil((group.length - position) / replicas.length);

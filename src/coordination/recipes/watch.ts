@@ -77,8 +77,8 @@ export interface DeleteEvent<T> {
 /** The progress of a watch. */
 export interface SyncEvent {
   /**
-   * `synced`: the watch has returned everything up to `revision`. Follows each snapshot, and is the
-   * first event of a watch from `now`.
+   * `synced`: the watch has returned everything up to `revision`. This event follows each snapshot,
+   * and is the first event of a watch with `from: 'now'`.
    *
    * `resync`: revisions were compacted before the watch received them. Discard your state: a
    * snapshot follows, then `synced`.
@@ -144,8 +144,8 @@ interface ChangesOptions {
 }
 
 /**
- * Watches a range until the operation ends, and then throws its error. If revisions were compacted
- * before the watch received them, yields `resync` and a new snapshot.
+ * Watches a range until the operation ends, and then throws the operation's abort reason. If
+ * revisions were compacted before the watch received them, yields `resync` and a new snapshot.
  */
 export async function* changes(
   operation: Operation,
@@ -248,8 +248,9 @@ export class Wait {
   }
 
   /**
-   * Runs requests. Their timeout is what remains of `waitMs`, so that the caller also waits through
-   * a loss of quorum, but it is never less than `timeoutMs`.
+   * Runs `work`, which sends requests. Their timeout is what remains of `waitMs`, but at least
+   * `timeoutMs`. A caller that is willing to wait for other clients thus also waits while the
+   * cluster has no quorum.
    */
   request<T>(work: Task<T>, ...signals: AbortSignal[]): Promise<T> {
     const { signal, timeoutMs = this.context.defaultTimeoutMs } = this.options;

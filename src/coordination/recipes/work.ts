@@ -14,8 +14,8 @@ const BACKOFF = { firstMs: 1_000, maxMs: MAX_BACKOFF_MS };
 const SLOW_STOP_MS = 10_000;
 
 /**
- * The right to run some work: that of {@link Coordinator.once}, of a job's tick, or of an item of
- * `assign`.
+ * The exclusive right to run a piece of work. The work belongs to a call of
+ * {@link Coordinator.once}, to a tick of a job, or to an item of `assign`.
  */
 export interface Claim {
   /** The key that stands for the claim, in the namespace in which it was made. */
@@ -65,7 +65,8 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
   return {
     ...fields,
     get signal() {
-      // Reading the lease's signal checks the clock, which may abort `stop`.
+      // Read the lease's signal for its side effect: the getter checks whether the lease's deadline
+      // has passed, and if so, `stop` is aborted.
       void lease.signal;
       return signals.stop;
     },
@@ -77,8 +78,9 @@ export function createClaim<Fields>(lease: Lease, signals: WorkSignals, fields: 
 }
 
 /**
- * Whether `thrown` was caused by the signal. Aborted work throws the signal's reason, an AbortError
- * as Node's APIs do, or the error of a call that the closing coordinator has ended.
+ * Whether `thrown` was caused by the signal. Aborted work can throw one of three things: the
+ * signal's reason, an AbortError as Node's APIs do, or the error of a call that failed because the
+ * coordinator is closing.
  */
 export function isAbort(thrown: unknown, { aborted, reason }: AbortSignal): boolean {
   if (!aborted) return false;
@@ -130,8 +132,9 @@ export async function supervise<R>(
 }
 
 /**
- * A replica's participation in a job or an assignment. It calls `takePart` with a lease, and with a
- * new one after each loss, until it is closed.
+ * A replica's participation in a job or an assignment. The participant obtains a lease and calls
+ * `takePart` with it. Whenever the lease is lost, it does so again with a new lease, until the
+ * participant is closed.
  */
 export abstract class Participant {
   /** A context whose requests continue while the coordinator is closing. */
@@ -146,7 +149,8 @@ export abstract class Participant {
   constructor(context: Context, name: string, ttlMs: number | undefined) {
     this.context = untilClosed(context);
     this.name = context.prefix + name;
-    // The keys of one job or assignment must never mix with the keys of another.
+    // Reject a name that contains the reserved segment, because its keys could mix with the keys of
+    // another job or assignment.
     if (`${this.name}/`.includes(RESERVED)) {
       throw badArgument(`${this.name}/ contains ${RESERVED}, which is reserved: use another name`);
     }
@@ -164,7 +168,7 @@ export abstract class Participant {
     }).finally(removeListener);
   }
 
-  /** Reports an error after which the participant tries again. */
+  /** Reports an error. The participant retries the failed action afterwards. */
   abstract onFailure(error: Error): void;
 
   protected abstract takePart(lease: Lease): Promise<void>;

@@ -60,7 +60,8 @@ export async function hostMember(parts: HostParts): Promise<void> {
   if (unlock === null) return;
   try {
     const nodes = new NodeServer(options, config, logger);
-    // Listen before the start, which can be slow, so that other processes can connect and wait.
+    // Listen on the socket before starting the member, which can be slow, so that other processes
+    // can already connect and wait for it.
     const stopListening = await listenPrivately(memberSocket(config.dataDir), (socket) =>
       nodes.accept(socket),
     );
@@ -89,7 +90,8 @@ async function lockUnlessServed(dataDir: string, signal: AbortSignal) {
     try {
       return await lockDirectory(directory);
     } catch (thrown) {
-      // The previous member may have just removed its temporary directory.
+      // Taking the lock also fails if the previous member has just removed its temporary directory.
+      // In that case, try again.
       const wasRemoved = !existsSync(directory);
       if (!(thrown instanceof DirectoryLockedError || wasRemoved)) throw thrown;
     }
@@ -122,8 +124,8 @@ async function runMember(
   const server: Server | void = await startServer(config, logger, {
     signal,
     discover: typeof discover === 'function' ? discover : undefined,
-    // An embedded cluster can lose all its data in normal use, and fencing tokens must keep
-    // increasing even then.
+    // Derive the first revision from the clock. An embedded cluster can lose all its data in normal
+    // use, and fencing tokens, which are revisions, must keep increasing even then.
     firstRevision: () => raisedRevision(0, Date.now(), logger),
     onRejoined: () => server && nodes.serve(server),
     onFailure: (error) => failed.abort(error),
@@ -149,7 +151,8 @@ async function runMember(
     });
     throw failure;
   }
-  // The handover can take seconds. Meanwhile the member still serves other processes' nodes.
+  // Hand over before draining the nodes. The handover can take seconds, and the member should still
+  // serve the nodes of other processes during that time.
   await server.member.selfManagement.handOver(await nodes.hasSuccessor());
   await nodes.drain();
   await server.stop();

@@ -89,7 +89,10 @@ export class NodeServer {
     void server.ready.then(() => this.#publish());
   }
 
-  /** Publishes the state first, so that event listeners already see the change in `status()`. */
+  /**
+   * Tells the nodes about a membership change. Sends the new state first, so that event listeners
+   * already see the change in `status()`.
+   */
   onMembershipChange({ memberId, ...change }: MembershipChange): void {
     if (this.#state === null) return;
     this.#publish();
@@ -103,8 +106,8 @@ export class NodeServer {
    * @returns whether a node remains, which will start the member again
    */
   async hasSuccessor(): Promise<boolean> {
-    // The request to stop can arrive before the last frames of the node that sent it. Wait for two
-    // event loop turns, because Node.js reads the sockets between them.
+    // The request to stop can arrive before the last frames of the node that sent it. To receive
+    // those frames, wait for two event loop turns, between which Node.js reads the sockets.
     await nextTurn();
     await nextTurn();
     await Promise.all(Array.from(this.#sessions, (session) => session.frames.untilRead()));
@@ -112,7 +115,10 @@ export class NodeServer {
     return [...this.#sessions].some((session) => session.canTakeOver);
   }
 
-  /** Drains the nodes before the member stops, so that no write has an unknown outcome. */
+  /**
+   * Lets the nodes finish their unary calls before the member stops, so that no write has an
+   * unknown outcome.
+   */
   async drain(): Promise<void> {
     this.#isStopping = true;
     for (const session of this.#sessions) session.notify({ kind: 'stopping' });
@@ -184,7 +190,10 @@ export class NodeServer {
   }
 }
 
-/** @param target an id or a name. If empty, selects the member with the most complete log */
+/**
+ * @param target the id or name of the new leader. If it is empty, the member with the most complete
+ *   log is chosen
+ */
 async function transferLeadership(member: Member, target: string): Promise<void> {
   if (target === '') return member.membership.transferLeadership();
   const record = member
@@ -201,8 +210,8 @@ async function transferLeadership(member: Member, target: string): Promise<void>
 }
 
 /**
- * Returns a function that describes a running member for its nodes. Call it on every leader change,
- * because it records when the leader was lost.
+ * Returns a function that describes a running member for its nodes. The returned function records
+ * when the leader was lost, so it must be called on every leader change.
  */
 function stateReader(server: Server, name: string, clock: Clock): () => MemberState {
   let leaderlessSince: number | null = null;
@@ -225,8 +234,8 @@ function stateReader(server: Server, name: string, clock: Clock): () => MemberSt
 }
 
 /**
- * For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not
- * answer`.
+ * Describes how long the member has had no leader, and which peers answer. For example: `none known
+ * for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not answer`.
  */
 function explainNoLeader({ member, reaches }: Server, term: number, forMs: number): string {
   const peers = member

@@ -31,8 +31,8 @@ import type { MembershipChange } from '../status.js';
 const MAX_WAITING_CHANGES = 100;
 
 /**
- * The status of evicted calls. It is UNAVAILABLE because their outcome is unknown, as after the
- * loss of a connection.
+ * The status of calls that are ended because the memory budget evicts their node. It is UNAVAILABLE
+ * because their outcome is unknown, as after the loss of a connection.
  */
 const EVICTED: CallStatus = {
   code: Status.UNAVAILABLE,
@@ -61,7 +61,7 @@ interface SessionParts {
  * starts no new calls.
  */
 export class NodeSession {
-  /** The phase is `closing` or `drained` if that is what the node last reported. */
+  /** The phase becomes `closing` or `drained` when the node sends the frame of that name. */
   phase: 'open' | 'closing' | 'drained' | 'closed' = 'open';
   /** False if the other end is the `raftkv` command-line tool, which cannot run the member. */
   canTakeOver = true;
@@ -113,8 +113,8 @@ export class NodeSession {
   }
 
   /**
-   * Represents this connection in the memory budget. It is replaced after an eviction, and when a
-   * new member starts.
+   * The object that represents this connection in the memory budget. A new one is created after an
+   * eviction, and when a new member starts.
    */
   get #connection(): ChargedConnection {
     const budget = this.parts.budget();
@@ -176,7 +176,10 @@ export class NodeSession {
     return call;
   }
 
-  /** The clocks of two threads start at different times. The fastest call shows their offset. */
+  /**
+   * Returns how long a call has waited since the node sent it. The clocks of the two threads start
+   * at different times, so the smallest difference seen so far is taken as the offset between them.
+   */
   #measureWait(sentAt: number): number {
     const differenceMs = performance.now() - sentAt;
     this.#clockOffsetMs = Math.min(this.#clockOffsetMs, differenceMs);
@@ -207,9 +210,9 @@ export class NodeSession {
       },
       hasRoom: (bytes) => {
         if (call.budget.hasRoom(bytes)) return true;
-        // Wait for the node to read only if it is behind already. Otherwise wait for the budget
-        // alone. That wait must end even if the node stops reading later, because other clients may
-        // be queued behind this one.
+        // If the node is already behind with reading, wait until it has caught up and the budget
+        // has room. Otherwise wait only for the budget, even if the node falls behind later,
+        // because other clients may be queued for the budget behind this stream.
         const needsNode = memory.isSlow(this.frames.queuedBytes);
         const isOver = (): boolean =>
           call.budget.isCancelled || (needsNode ? call.budget : memory).hasRoom(bytes);

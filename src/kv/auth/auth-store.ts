@@ -66,7 +66,7 @@ export class AuthStore {
     return this.#settings.revision;
   }
 
-  /** Changes whenever `revision` does, and also when authentication is enabled. */
+  /** A number that changes whenever `revision` does, and also when authentication is enabled. */
   get version(): number {
     return 2 * this.revision + (this.isEnabled ? 1 : 0);
   }
@@ -207,7 +207,8 @@ export const PermissionType = { read: 0, write: 1, readWrite: 2 } as const;
 export interface User {
   readonly name: string;
   /**
-   * The member that received the password computes this hash. Empty for a user without a password.
+   * The hash of the password, computed by the member that received the password. Empty for a user
+   * without a password.
    */
   readonly passwordHash: string;
   readonly hasPassword: boolean;

@@ -12,8 +12,8 @@ import { CheckedKeys } from './checked-keys.js';
 import { type Credentials, TRUSTED } from './permissions.js';
 
 /**
- * A lease with at most this many keys, which is the common case, is checked in full each time. The
- * result is not cached, to save memory.
+ * If a lease has at most this many keys, which is the common case, every permission check visits
+ * all of them. The result is not cached, to save memory.
  */
 const FEW_KEYS = 32;
 
@@ -37,8 +37,8 @@ export class CallerPermissions {
 
   /**
    * Requires the role root. As in etcd, credentials from an older auth revision are accepted here.
-   * Administrative requests raise the revision themselves, so each would otherwise invalidate the
-   * credentials for the next.
+   * Otherwise each administrative request, which raises the auth revision, would invalidate the
+   * credentials for the next request.
    */
   checkRoot(): void {
     if (!this.view.hasRole(this.#userName(), ROOT)) throw permissionDenied();
@@ -69,10 +69,10 @@ export class CallerPermissions {
 
   /**
    * Checks the conditions, both branches and all nested transactions. A condition needs read
-   * permission, because the branch that is selected reveals its result.
+   * permission, because the caller learns the result of the condition from which branch runs.
    */
   checkTxn(txn: TxnRequest): void {
-    // Thousands of puts can name the same lease. Its keys are checked once.
+    // Thousands of puts can name the same lease, so collect the leases and check each only once.
     const leases = new SeededSet<bigint>();
     this.#checkKeys(txn, leases);
     for (const lease of leases.values()) this.checkWriteLease(lease);
@@ -129,7 +129,10 @@ export class CallerPermissions {
     return this.caller.user;
   }
 
-  /** Also rejects callers that were authenticated before the last change of users and roles. */
+  /**
+   * Like `#userName`, but also throws if the caller was authenticated before the last change of
+   * users and roles.
+   */
   #currentUserName(): string {
     const user = this.#userName();
     const revision = this.caller?.revision ?? null;

@@ -30,7 +30,8 @@ export class CheckedKeys {
   }
 
   /**
-   * Whether most recorded keys were detached. If so, the lease drops this object to save memory.
+   * Whether most keys in #attached have since been detached from the lease. If so, the lease table
+   * drops this cache to save memory.
    */
   get isMostlyDetached(): boolean {
     return this.#attached.length > 2 * this.keys.size;
@@ -41,9 +42,9 @@ export class CheckedKeys {
   }
 
   /**
-   * Whether all keys are allowed.
+   * Whether `isAllowed` returns true for all keys of the lease.
    *
-   * @param subject identifies `isAllowed`: the permission and the user
+   * @param subject the cache key: it names the permission and the user that `isAllowed` checks
    */
   every(subject: string, isAllowed: (key: KeyString) => boolean): boolean {
     let position = this.#positions.get(subject) ?? 0;

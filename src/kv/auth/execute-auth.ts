@@ -94,8 +94,8 @@ function enable(store: AuthStore): void {
 }
 
 /**
- * Completes a login. The member that proposed the command has already verified the password, so the
- * login is rejected if users or roles have changed since that check.
+ * Completes a login. The proposing member verified the password before it proposed the command. The
+ * login is rejected if users or roles have changed since then, because that check may be outdated.
  */
 function authenticate(store: AuthStore, request: Buffer): void {
   const { name, digest, revision } = Authenticate.decode(request);

@@ -14,10 +14,10 @@ import { STEP_BYTES, type StepBudget, type Steps } from '../steps.js';
 
 export const EMPTY_BODY: Buffer = Buffer.alloc(0);
 
-/** `kvs` of RangeResponse, and `prev_kv` of PutResponse. */
+/** The tag of the field `kvs` of RangeResponse, and of the field `prev_kv` of PutResponse. */
 const KV_TAG = fieldTag(2, DELIMITED);
 
-/** RangeResponse. `kvs` are encoded KeyValues. */
+/** Encodes the body of a RangeResponse. `kvs` are encoded KeyValues. */
 export function encodeRangeBody(kvs: readonly Buffer[], more: boolean, count: number): Buffer {
   let size = (more ? 2 : 0) + (count > 0 ? 1 + varintSize(count) : 0);
   for (const kv of kvs) size += delimitedSize(kv.length);
@@ -89,7 +89,7 @@ export function responseWith(headerBytes: number, body: Uint8Array): Buffer {
   return response;
 }
 
-/** PutResponse. */
+/** Encodes the body of a PutResponse. */
 export function encodePutBody(prevKv: Buffer | null): Buffer {
   if (prevKv === null) return EMPTY_BODY;
   const body = Buffer.allocUnsafe(delimitedSize(prevKv.length));

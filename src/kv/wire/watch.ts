@@ -12,7 +12,7 @@ import {
  * Encodes WatchResponse without its header, in parts: the watch id, then events or a notice.
  */
 
-/** The field `watch_id`. Empty for 0. */
+/** Encodes the field `watch_id`. The result is empty if the id is 0. */
 export function encodeWatchId(watchId: bigint): Buffer {
   return new WireWriter().int64(2, watchId).finish();
 }
@@ -21,7 +21,7 @@ export type WatchNotice = Partial<
   Pick<WatchResponse, 'created' | 'canceled' | 'compactRevision' | 'cancelReason'>
 >;
 
-/** A response without events. */
+/** Encodes a response that has no events. */
 export function encodeWatchNotice(watchId: bigint, notice: WatchNotice): Buffer {
   return WatchResponse.encode({ watchId, ...notice });
 }

@@ -32,7 +32,10 @@ import { SlowApplies } from './slow-applies.js';
  */
 const APPLY_STEP_KEYS = 5000;
 
-/** The applier calls these only after consensus has started. If one throws, the member stops. */
+/**
+ * The applier calls these handlers only after consensus has started. If a handler throws, the
+ * member stops.
+ */
 export interface ApplierEvents {
   /**
    * Called after each command that has changed the members, their settings or their timeline. The
@@ -47,10 +50,10 @@ export interface ApplierEvents {
  * Connects consensus with the state machine: applies committed entries, and returns their results
  * to the pending proposals.
  *
- * Invariant: the store on disk has the state after a whole entry, together with the index of that
- * entry. For this, flushes, backups and the installation of a snapshot run one at a time, and a
- * flush waits for the end of a command that is applied in steps. Synced watches receive the events
- * of an entry before the next one is applied.
+ * Invariant: the store on disk never holds a partly applied entry, and always holds the index of
+ * the last entry that it includes. To ensure this, flushes, backups and the installation of a
+ * snapshot run one at a time, and a flush waits for the end of a command that is applied in steps.
+ * Synced watches receive the events of an entry before the next entry is applied.
  */
 export class Applier implements StateMachine {
   readonly admitProposal = admitForwardedCommand;
@@ -136,8 +139,9 @@ export class Applier implements StateMachine {
   }
 
   /**
-   * Applies entries until the slice is over. Also returns after each large command, so that a flush
-   * that was waiting for that command can run before the next command begins.
+   * Applies entries until the scheduler's time slice is over. Also returns after each large
+   * command, so that a flush that was waiting for that command can run before the next command
+   * begins.
    *
    * @returns the position in `entries` of the first entry that is not applied
    */
@@ -165,8 +169,8 @@ export class Applier implements StateMachine {
   #beginOne(entry: LogEntry): boolean {
     const command = decodeEntry(entry.payload);
     if (command === null || command instanceof KvError) {
-      // Every member ignores an invalid command. Stopping instead would make all members stop again
-      // at every restart.
+      // Ignore an invalid command, as every other member does. If members stopped instead, all of
+      // them would reach the same entry after each restart, and stop again.
       this.kv.applyNoop(entry.index, entry.term);
       this.pending.onApplied(entry, null, null);
       if (command) this.#logIgnored(entry.index, command);
@@ -312,7 +316,7 @@ export class Applier implements StateMachine {
     this.watches.onInstalling();
   }
 
-  /** Replaces the state machine, and then runs the reads that were held. */
+  /** Replaces the state machine, and then runs the reads that have waited for the replacement. */
   async #replace(load: () => Promise<KvStateMachine>): Promise<void> {
     const [formerRestore] = this.kv.timeline.restores;
     try {

@@ -33,8 +33,8 @@ const COMPACTION_POLL_MS = 1;
  * Writes applied changes to the store of the state machine in the background, and removes compacted
  * history in small steps.
  *
- * Invariant: it begins neither a flush nor a step of a compaction while a snapshot is being
- * installed, or before its own last flush has ended.
+ * Invariant: the flusher starts no flush and no compaction step while a snapshot is being
+ * installed, or while its previous flush is still running.
  */
 export class Flusher {
   /** How long compactions and their steps take, in ms, with the buckets of etcd's metrics. */
@@ -68,8 +68,8 @@ export class Flusher {
       hasHistoryLeft = this.#compactionStep();
       const { hasChanges, pendingBytes, compaction } = kv();
       const isDue = hasChanges && clock.now() - flushedAt >= flushIntervalMs;
-      // Flush after every finished compaction, even if it removed nothing, because its callers wait
-      // for that flush.
+      // Flush after every finished compaction, even if it removed nothing, because callers of
+      // `untilCompacted` wait for that flush.
       const isCompacted = compaction.finished > compaction.flushed;
       const isFull = pendingBytes >= (hasHistoryLeft ? COMPACTION_FLUSH_BYTES : FLUSH_BYTES);
       if (!isDue && !isFull && !isCompacted) continue;

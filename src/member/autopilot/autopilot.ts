@@ -17,16 +17,17 @@ import {
 const BUSY_POLL_MS = 10;
 
 /**
- * Runs on the leader of a self-managed cluster. It watches the members, gives the votes to those
- * that `wantedVoters` names, and removes learners that are gone.
+ * Runs on the leader of a self-managed cluster. It observes the members, promotes and demotes them
+ * so that the voters are those that `wantedVoters` returns, and removes learners that are gone.
  *
- * Invariant: it decides only when all earlier changes are applied, and only on what it has seen in
- * this term. It decides and appends a change in the same turn of the event loop.
+ * Invariant: the autopilot decides only when all earlier changes are applied, and uses only what it
+ * has observed in this term. It decides on a change and appends it in the same turn of the event
+ * loop.
  */
 export class Autopilot {
   /**
-   * The boot id in the autopilot's commands. It identifies them, like the boot id in the member's
-   * other proposals.
+   * A random id that, together with `#sequence`, identifies the autopilot's commands. It serves the
+   * same purpose as `PendingProposals.bootId` does for the member's other commands.
    */
   readonly #bootId: number;
   #sequence = 0;
@@ -50,7 +51,7 @@ export class Autopilot {
     this.#bootId = context.random.below(2 ** 48 - 1);
   }
 
-  /** Whether this member leads, and a learner may get a vote soon. */
+  /** Whether this member is the leader, and may promote a learner soon. */
   get hasVacancy(): boolean {
     const { consensus } = this.context;
     if (!consensus.isLeader || this.context.members().some(isOutdated)) return false;
@@ -61,7 +62,7 @@ export class Autopilot {
     return wantedVoters(members, currentVoterSettings(this.context)).some((one) => one.isLearner);
   }
 
-  /** Whether votes are about to move. Call this only on the leader. */
+  /** Whether the autopilot is about to promote or demote members. Call this only on the leader. */
   get isMovingVotes(): boolean {
     return this.#dueVoters(this.#observe()) !== null;
   }
@@ -98,8 +99,8 @@ export class Autopilot {
 
   #dueVoters(members: readonly ObservedMember[]): ObservedMember[] | null {
     const { clock, electionTimeoutMs } = this.context;
-    // Move no votes while a member runs 0.2.0, which cannot read a joint change. A 0.3.0 member
-    // that becomes leader later would send the entry to it.
+    // Do not change the voters while a member runs 0.2.0, which cannot read the entry of a joint
+    // change. If a 0.3.0 member became leader later, it would send that entry to the 0.2.0 member.
     if (members.some(isOutdated)) return null;
     const isNew = clock.now() - this.#watchingSince < electionTimeoutMs;
     if (isNew && !members.every(({ isHealthy }) => isHealthy)) return null;
@@ -141,7 +142,7 @@ export class Autopilot {
     }
     this.#watchedAt = now;
     const timeouts = (ms: number) => Math.min(ms, now - this.#watchingSince) / electionTimeoutMs;
-    // A member whose stop announcement is still queued must not be promoted.
+    // Look for queued announcements that a member is stopping. Such a member must not be promoted.
     const stops = this.queue.waitingChanges.filter(
       (change) => change.kind === 'announce' && change.management?.isStopping,
     );

@@ -46,8 +46,8 @@ export class ChangeReporter {
   }
 
   /**
-   * Logs the cluster's number of voters when it changes. It is also logged once after each start,
-   * because this method runs when the member's publication is applied.
+   * Logs the cluster's number of voters when it changes. The number is also logged once after each
+   * start, because each start publishes the member, and applying that command calls this method.
    */
   #reportVoterCount(): void {
     const { kv, logger, selfManagement } = this.context;

@@ -11,21 +11,22 @@ import { currentVoterSettings } from './voter-count.js';
 import { assumeHealthy, movedVotes, wantedVoters } from './wanted-voters.js';
 
 /**
- * A member with a persistent directory stops without a hand-over when the leader has made no
- * membership change for this many election timeouts. Members with a temporary directory keep
- * waiting, because their vote and their data are lost when they stop.
+ * A stopping member waits for the leader to demote it. If the leader has made no membership change
+ * for this many election timeouts, a member with a persistent directory stops anyway. Members with
+ * a temporary directory keep waiting, because their vote and their data are lost when they stop.
  */
 const HAND_OVER_TIMEOUTS = 5;
-/** How often a member checks whether it has handed over, in ms. */
+/** How often a stopping member checks whether it has given up its vote, in ms. */
 const HAND_OVER_POLL_MS = 20;
 
 /**
- * What each member does for a self-managed cluster. It announces in the member list that the
- * autopilot may manage it, and later that it is stopping. The member changes no vote itself, but
- * waits for the leader's autopilot to do so.
+ * The part of self-management that runs on every member. The member announces in the member list
+ * that the autopilot may manage it, and later that it is stopping. The member never promotes or
+ * demotes anyone itself, but waits for the leader's autopilot to do so.
  *
- * Invariant: an announcement is a membership change, so the leader orders it with all others. A
- * learner that has applied the announcement of its stop will not get a vote.
+ * Invariant: an announcement is a membership change, so the leader orders it with all other
+ * membership changes. Once a learner has applied its own announcement that it is stopping, it will
+ * not be promoted.
  */
 export class SelfManagement {
   /** See `MemberApi.isAwaitingVote`. */
@@ -89,8 +90,9 @@ export class SelfManagement {
   get #announcement(): Management | undefined {
     const { selfManagement } = this.context;
     if (selfManagement === undefined) return undefined;
-    // Announce the member as persistent only once it is a learner. The process that is expected to
-    // restart it may end too, and the cluster must not be left with a voter that never returns.
+    // With `staysMember`, announce a temporary member as persistent so that it is not removed, but
+    // only once it is a learner. The process that is expected to restart the member may end too,
+    // and the cluster must not be left with a voter that never returns.
     const isKept = this.#staysMember && this.#own?.isLearner === true;
     return { isTemporary: selfManagement.leavesOnStop && !isKept, isStopping: this.#isStopping };
   }
@@ -166,9 +168,9 @@ export class SelfManagement {
   }
 
   /**
-   * Whether this member may stop now. A voter must stay while the autopilot may still move a vote,
-   * even another member's vote, because each change needs a majority. Only the leader knows which
-   * members are healthy, so this method assumes that all of them are.
+   * Whether this member may stop now. A voter must keep running while the autopilot may still
+   * promote or demote any member, because each such change needs a majority. Only the leader knows
+   * which members are healthy, so this method assumes that all of them are.
    */
   #hasHandedOver(): boolean {
     const { consensus, members, memberId, lastApplied } = this.context;
@@ -179,7 +181,7 @@ export class SelfManagement {
     if (!isVoter) return !hasVote(log.configurationAt(commitIndex), memberId);
     if (configuration.outgoingVoters || log.configurationIndex > lastApplied()) return false;
     const all = members().map((member) => assumeHealthy(member, member.id === leaderId));
-    // A manually managed leader has no autopilot.
+    // A manually managed leader has no autopilot, so there is no change to wait for.
     if (all.some(({ isLeader, management }) => isLeader && !management)) return true;
     const wanted = wantedVoters(all, currentVoterSettings(this.context));
     return wanted.length === 0 || movedVotes(all, wanted).length === 0;

@@ -4,10 +4,11 @@ import type { VoterSettings } from './wanted-voters.js';
 /**
  * How many voters a self-managed cluster should have, and whether its zones are known.
  *
- * A cluster has no setting until all its initial members have started and published their options.
- * Until then this member's option applies, unless the current number of voters shows that the other
- * members have a different option. The current number of voters is only a rough sign of that: it is
- * off by one while a 0.3.0 leader moves a vote, and is too low after replicas have left.
+ * The cluster stores its wanted number of voters only after all initial members have started and
+ * published their options. Until then this member's `--voters` applies, unless the current number
+ * of voters suggests that the other members use a different value. That number is only a rough
+ * indication: it is off by one while a 0.3.0 leader replaces a voter, and is too low after replicas
+ * have left.
  */
 export function currentVoterSettings({
   kv,

@@ -12,7 +12,10 @@ import { MAX_MANAGED_LEARNERS } from '../membership/reconfiguration.js';
 const REPLACE_AFTER = 5;
 /** An unhealthy voter keeps its vote this long if replacing it would give one zone a majority. */
 const ZONE_MAJORITY_AFTER = 600;
-/** A silent learner is removed after this time if it will not return. */
+/**
+ * A silent learner is removed after this time if it is known not to return, because it has left or
+ * a new member has its name and address.
+ */
 const REMOVE_GONE_AFTER = 1;
 const REMOVE_TEMPORARY_AFTER = 30;
 /**
@@ -79,8 +82,8 @@ function bestVoters(
     const { isHealthy, isLearner, isLeader } = member;
     return [!isHealthy, isStopping(member), inZone.length, onHost.length, isLearner, !isLeader];
   };
-  // The number of voters should be odd. So add a voter to an odd number only if there is room for
-  // two more.
+  // The number of voters should be odd. So once `wanted` has an odd length, add another voter only
+  // if there is room for two more.
   while (wanted.length % 2 === 0 || wanted.length + 2 <= maxVoters) {
     const others = candidates.filter((member) => !wanted.includes(member));
     const [best] = others.sort((a, b) => compareLists(listDrawbacks(a), listDrawbacks(b)));
@@ -117,7 +120,7 @@ function hasZoneMajority(voters: readonly ObservedMember[]): boolean {
   return zones.some((zone) => zone.length >= majoritySize(voters.length));
 }
 
-/** The members that get or lose a vote on the way to `wanted`. */
+/** The members that must be promoted or demoted so that the voters are those in `wanted`. */
 export function movedVotes(
   members: readonly ObservedMember[],
   wanted: readonly ObservedMember[],
@@ -134,8 +137,8 @@ export function removalReason(
 ): string | null {
   const { isLearner, management, silentFor, stalledFor } = member;
   if (!isLearner || !management) return null;
-  // A learner that makes no progress but still replies gets the longest delay, even if it is
-  // temporary, because it may be installing a large snapshot.
+  // A learner that makes no progress but still replies is removed only after the longest delay,
+  // even if it is temporary, because it may be installing a large snapshot.
   const isOverdue = management.isTemporary && silentFor >= REMOVE_TEMPORARY_AFTER;
   if (isOverdue || stalledFor >= REMOVE_PERSISTENT_AFTER) {
     return 'it has made no progress for a long time';

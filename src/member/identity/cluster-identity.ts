@@ -21,13 +21,16 @@ export interface Timeline {
 /** The cluster to which a member belongs. Introductions and survey answers have these fields. */
 export interface ClusterIdentity {
   readonly clusterId: bigint;
-  /** Only a malformed message lacks it. */
+  /** Undefined only in a malformed message. */
   readonly timeline: Timeline | undefined;
 }
 
 /** How a peer's cluster is related to this member's cluster. */
 export type Relation =
-  /** It is the same cluster, so this member trusts the peer's claims even if they make it stop. */
+  /**
+   * Both members are in the same cluster. This member therefore believes what the peer reports,
+   * even a report that makes this member stop, such as that it was removed.
+   */
   | 'same'
   /** It is probably the same cluster, but one of the two members lacks the timeline ID. */
   | 'probablySame'

@@ -26,7 +26,10 @@ export class KnownMembers {
     private readonly onPeers?: (peers: readonly PeerAddress[]) => void,
   ) {}
 
-  /** The applied members, including this one, or the last known members if none are applied. */
+  /**
+   * The applied member list, which includes this member. While that list is empty, returns the copy
+   * that is stored outside the key space.
+   */
   list(): readonly MemberRecord[] {
     const members = this.context.members();
     return members.length > 0 ? members : this.store.knownMembers;

@@ -34,16 +34,16 @@ type Store = Pick<
  * member can vote twice. Invariant: such a member takes no part in consensus with a peer that knows
  * a later incarnation of it.
  *
- * Therefore each incarnation of a member has a number and a random id, which the member publishes
- * to the cluster (runPublisher). When two members connect, each sends its own incarnation and the
- * latest incarnation that it knows of the other member. A member that learns of a later incarnation
- * of itself stops. Because a peer can be wrong, the member records the refusal permanently only if
- * its own log shows the later incarnation.
+ * To ensure this, each incarnation of a member has a number and a random id, which the member
+ * publishes to the cluster (runPublisher). When two members connect, each sends its own incarnation
+ * and the latest incarnation that it knows of the other member. A member that learns of a later
+ * incarnation of itself stops. A peer can be wrong, so the member marks its data directory as
+ * permanently refused only if its own log shows the later incarnation.
  *
- * The data directory records a number just before it is published. So the next incarnation that
- * starts from this directory has a higher number than the cluster knows, and is accepted. An
- * incarnation that was not published does not count, so restarting an old directory repeatedly
- * never brings it up to the published number.
+ * The member records its incarnation number in the data directory just before publishing it. So the
+ * next incarnation that starts from this directory has a higher number than the cluster knows, and
+ * is accepted. A start that does not get as far as publishing records nothing. So however often an
+ * old directory is restarted, its number never catches up with the published number.
  */
 export class MemberIdentity implements ClusterIdentity {
   readonly clusterId: bigint;
@@ -110,9 +110,9 @@ export class MemberIdentity implements ClusterIdentity {
   }
 
   /**
-   * Connects to the peers, which then compare the incarnations. The member takes part in consensus
-   * only when every peer has answered or has proved unreachable. The calls time out before the
-   * member could start its first election, so they do not delay it.
+   * Connects to the peers, so that both sides compare their incarnations. The member takes part in
+   * consensus only when every peer has answered or has proved unreachable. The calls time out
+   * before the member could start its first election, so they do not delay that election.
    */
   connectToPeers(
     peerClient: PeerClient,
@@ -178,8 +178,8 @@ export class MemberIdentity implements ClusterIdentity {
       return refuse('refused a member that knows a later incarnation of this one');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
-      // If the peer has a leader anyway, its cluster is running without entries that this member
-      // has, so the two logs have diverged.
+      // The peer is outdated. If it nevertheless has a leader, its cluster is running without
+      // entries that this member has, so the two logs have diverged.
       if (peer.hasLeader) this.node.onDivergedCluster(fromId);
       return refuse('refused a member, because a later incarnation of it is known');
     }
@@ -203,17 +203,22 @@ export class MemberIdentity implements ClusterIdentity {
     return true;
   }
 
-  /** Called whenever `peer` has refused this member as forgotten. This member may stop. */
+  /**
+   * Called whenever `peer` has refused a connection because its cluster has no record of this
+   * member (see `reportIfForgotten`). This member may stop as a result.
+   */
   onForgottenBy(peer: bigint): void {
     this.node.onDivergedCluster(peer);
   }
 
   /**
    * Called when a peer claims to know a later incarnation of this member. Stops the member, but
-   * does not record the refusal on disk. If the cluster has accepted this incarnation, the member
-   * stops only if the peer has a leader and the member has none. Otherwise a single peer could stop
-   * a working majority during an election. Ignoring a claim is safe, because the peer repeats it
-   * with each connection.
+   * does not mark its data directory as refused.
+   *
+   * If the cluster has already accepted this incarnation, the member stops only if the peer has a
+   * leader and the member has none. Without this condition, a single peer could stop a working
+   * majority during an election. Ignoring a claim is safe, because the peer repeats the claim with
+   * each connection.
    */
   #onLaterIncarnationClaimed(peer: bigint, peerHasLeader: boolean): void {
     const { clock, heartbeatIntervalMs, kv, consensus } = this.context;
@@ -223,8 +228,8 @@ export class MemberIdentity implements ClusterIdentity {
     if (kv().alarms.find(AlarmType.diverged, peer)) return;
     if (this.isPublished && (consensus.hasActiveLeader() || !peerHasLeader)) return;
     this.node.halt();
-    // A daemon exits in `leave`, so first give the answer time to reach the peer. The peer can then
-    // log the refusal too.
+    // Delay `leave`, because it makes a daemon exit, and this member's handshake answer should
+    // reach the peer first. The peer can then log the refusal too.
     void clock
       .sleep(heartbeatIntervalMs)
       .then(() => this.leave(refusalError(this.store.incarnations)));
@@ -240,9 +245,9 @@ export class MemberIdentity implements ClusterIdentity {
 
   /**
    * Called when the cluster may know of another incarnation of this member. If that incarnation
-   * supersedes this one, the member stops. The refusal is recorded in the data directory, because
-   * the directory's next incarnation could otherwise be accepted with a higher number than the one
-   * that superseded it.
+   * supersedes this one, the member stops and marks its data directory as refused. Without the
+   * mark, a later start from this directory could get a higher number than the superseding
+   * incarnation, and be accepted.
    */
   onMembers(): void {
     const { consensus, logger } = this.context;

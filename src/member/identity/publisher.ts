@@ -15,11 +15,12 @@ const STOP_POLL_MS = 50;
  * Publishes this incarnation to the cluster, with the member's name, client URLs and command
  * version.
  *
- * Before that it waits until this member has applied everything that is committed. So a member with
- * an emptied or old data directory, or one that reaches no majority, publishes nothing.
+ * It first waits until this member has applied everything that is committed. A member with an
+ * emptied or old data directory thus learns that it is outdated and publishes nothing. Neither does
+ * a member that reaches no majority.
  *
- * If the timeline has no id yet, it sets one before publishing. As a result, every data directory
- * that has recorded an incarnation also knows its timeline.
+ * If the timeline has no id yet, the member proposes one before publishing. As a result, every data
+ * directory that has recorded an incarnation also knows its timeline.
  */
 export async function runPublisher(
   context: MemberContext,
@@ -54,9 +55,9 @@ export async function runPublisher(
 }
 
 /**
- * Publishes again while the cluster's record of this member has a different zone or `--voters`
- * value than the member itself. A cluster below SETTINGS_VERSION ignores both, and `--voters` can
- * change while the member runs.
+ * Publishes this member again whenever the member list shows a different zone or `--voters` value
+ * than the member has. That can happen for two reasons: the cluster ignores both values while its
+ * command version is below SETTINGS_VERSION, and `--voters` can change while the member runs.
  */
 export async function keepPublished(
   context: MemberContext,

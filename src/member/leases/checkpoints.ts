@@ -18,11 +18,12 @@ const MAX_CHECKPOINTS = 1000;
 
 /**
  * Records the remaining time of long leases in the log, so that they expire even if the leader
- * keeps changing (docs/decisions/0020). Only the Lessor of a leader calls it.
+ * keeps changing (docs/decisions/0020). Such a record is a checkpoint. Only the Lessor of a leader
+ * uses this class.
  *
  * Invariant: when `clear` returns true, the lease has no checkpoint, and no checkpoint that was
- * measured earlier can still be applied to it. This relies on two facts: a leader appends its own
- * proposals in their order, and a checkpoint has no effect in another term.
+ * proposed earlier can still be applied to it. This relies on two facts: a leader appends its own
+ * proposals in the order in which it made them, and a checkpoint has no effect in another term.
  */
 export class Checkpoints {
   readonly #intervalMs: number;
@@ -37,7 +38,10 @@ export class Checkpoints {
   readonly #proposed = new WeakSet<StoredLease>();
   /** Leases whose checkpoint is being cleared. They get no new one meanwhile. */
   readonly #clearing = new Set<StoredLease>();
-  /** The leases in `#clearing` that will be proposed at the end of this turn of the event loop. */
+  /**
+   * The leases in `#clearing` for which the command that clears the checkpoint has not been
+   * proposed yet. It is proposed at the end of this turn of the event loop.
+   */
   #unsent: StoredLease[] = [];
 
   constructor(

@@ -28,10 +28,10 @@ import { leaving } from '../requests/proposals.js';
 import type { Queries, ReadBarrier } from '../requests/reads.js';
 import { ASK_AGAIN, type Lessor } from './lessor.js';
 
-/** How often a member looks for expired leases, and repeats requests without a response, in ms. */
+/** How often a member looks for expired leases and resends unanswered requests, in ms. */
 const LEASE_POLL_MS = 100;
 
-/** A request for the leader, which measures the time of leases. */
+/** A renewal or a TTL query. It goes to the leader, because only the leader times leases. */
 interface Pending {
   readonly request: LeaseTimeRequest;
   /** Clock reading (ms). */
@@ -71,8 +71,8 @@ export class Leases {
     const { electionTimeoutMs, maxLeasesPerUser = 0 } = this.context;
     // As in etcd, a lease lasts at least 1.5 election timeouts, so that it outlives an election.
     const minimum = Math.ceil((1.5 * electionTimeoutMs) / 1000);
-    // Do not reject a TTL that is too large here. The state machine does that, because an active
-    // alarm must be reported first.
+    // Do not reject a TTL that is too large here, but leave that to the state machine. If an alarm
+    // is active, the client must get the alarm's error instead of the error about the TTL.
     const requested = Math.min(ttlSeconds, MAX_LEASE_TTL_SECONDS + 1);
     const granted = {
       ttlSeconds: Math.max(minimum, requested),
@@ -94,8 +94,8 @@ export class Leases {
     const permissions = kv.permissionsFor(call.caller ?? null);
     permissions?.checkUser();
     permissions?.checkWriteLease(id);
-    // Only root may renew the lease of a restore, because writes are refused while that lease
-    // exists.
+    // A restore in progress holds a lease, and the cluster refuses writes while that lease exists.
+    // So only root may renew it.
     if (id === kv.restoreId) permissions?.checkRoot();
     const { revision } = kv;
     return { ttlSeconds: await this.#askLeader({ id, isRenewal: true }, call), revision };
@@ -250,9 +250,9 @@ export class Leases {
   }
 
   /**
-   * A positive random number, as in etcd. It always has 16 hexadecimal digits, because the recipes
-   * recognise a key that is named after a lease by the length of the id, even if the key has since
-   * moved to another lease.
+   * A positive random number, as in etcd. It always has 16 hexadecimal digits. The coordination
+   * recipes name keys after leases, and rely on this length to recognise such a key even after it
+   * was attached to another lease.
    */
   #randomId(): LeaseId {
     const { random } = this.context;

@@ -70,8 +70,8 @@ export class Lessor {
   }
 
   /**
-   * Renews leases, or returns their remaining time: see LeaseTimesResponse. Undefined if this
-   * member is not the leader, or no majority confirms it.
+   * Renews leases, or returns their remaining time: see LeaseTimesResponse. Resolves to undefined
+   * if this member is not the leader, or if no majority confirms its leadership.
    */
   answer(requests: readonly LeaseTimeRequest[]): Promise<number[] | undefined> {
     const { term } = this.context.consensus;
@@ -87,9 +87,9 @@ export class Lessor {
 
   /**
    * Whether all requests are renewals that can be answered before the entries up to `readIndex` are
-   * applied. As in etcd, this lets clients renew their leases while a large command is applied. It
-   * is not allowed if an unapplied entry may grant or end one of the leases, because a follower may
-   * already have acknowledged that entry to a client.
+   * applied. As in etcd, answering early lets clients renew their leases while a large command is
+   * applied. Answering early is not allowed if an unapplied entry may grant or end one of the
+   * leases, because a follower may already have acknowledged that entry to a client.
    */
   #canRenew(requests: readonly LeaseTimeRequest[], readIndex: number): boolean {
     const { kv, consensus, lastApplied } = this.context;
@@ -121,9 +121,9 @@ export class Lessor {
 
   /**
    * Whether this member is the leader and has applied all entries of earlier terms. The first time
-   * this holds in a term, it restarts the timers of all leases and adds an election timeout,
-   * because there may have been no leader for that long. So no lease ends before the TTL that its
-   * client received.
+   * this is true in a term, the method also restarts the timers of all leases. It extends each
+   * timer by an election timeout, because there may have been no leader for that long. So no lease
+   * ends before the TTL that its client received.
    */
   #leads(): boolean {
     const { consensus, kv, electionTimeoutMs } = this.context;

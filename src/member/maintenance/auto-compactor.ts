@@ -21,8 +21,9 @@ interface RevisionSample {
 
 /**
  * Compacts history automatically (`--auto-compaction-mode`). Every member records revisions with
- * their times, so that a new leader knows the age of each revision. Only the leader compacts. After
- * a start, a member does not know the age of older revisions, and waits.
+ * their times, so that a new leader knows the age of each revision. Only the leader compacts. A
+ * member does not know the age of the revisions from before its start, so it compacts by age only
+ * once its own records are old enough.
  */
 export class AutoCompactor {
   readonly #samples: RevisionSample[] = [];

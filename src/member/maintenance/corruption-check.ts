@@ -74,8 +74,8 @@ export class CorruptionChecker {
   }
 
   /**
-   * Starts a comparison if one is due: of the current key spaces, or of what the last compaction
-   * has kept.
+   * Starts a comparison if one is due. It compares either the current key spaces, or the data that
+   * the last compaction has kept.
    */
   step(): void {
     const { clock, consensus, comparison, kv } = this.context;
@@ -106,8 +106,8 @@ export class CorruptionChecker {
   }
 
   /**
-   * Answers a peer's hash request. Only one runs at a time, because each hash reads the whole key
-   * space.
+   * Answers a peer's hash request. Only one hash is computed at a time, because each reads the
+   * whole key space.
    */
   async answer({ revision }: HashRequest): Promise<HashResponse> {
     if (this.#isAnswering) return { hash: undefined };

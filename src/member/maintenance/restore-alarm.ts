@@ -4,7 +4,7 @@ import type { Clock } from '../../lib/clock.js';
 import type { Logger } from '../../lib/logger.js';
 import type { Maintenance } from './maintenance.js';
 
-/** How long the cluster reports an automatic restore that no operator acknowledges. */
+/** How long the alarm RESTORED stays active if no operator disarms it. */
 const RESTORE_ALARM_MS = 86_400_000;
 const POLL_MS = 60_000;
 

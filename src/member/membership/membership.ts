@@ -163,8 +163,8 @@ export class Membership {
   }
 
   /**
-   * Sends a change to the leader until there is a response. Does not wait until the change is
-   * committed, because its entry in PendingProposals tracks that.
+   * Sends a change to the leader again and again until the leader responds. Does not wait until the
+   * change is committed, because PendingProposals tracks that.
    */
   async #repeatUntilAnswered(
     sequence: number,
@@ -224,8 +224,9 @@ export class Membership {
         if (!error) pending.settle(sequence, null);
       });
     } else if (!isRepeated) {
-      // Report the position only for a request that was sent once. A repeated request may have
-      // several entries, so the loss of this entry would not prove that the change was lost.
+      // Report the log position only for a request that was sent once. A repeated request may have
+      // been appended several times, so losing the entry at this position would not prove that the
+      // change was lost.
       pending.onAppendResult(sequence, { kind: 'appended', ...answer.value });
     }
   }

@@ -42,11 +42,12 @@ export function readChangeRequest({
 }
 
 /**
- * An entry has a configuration if and only if its command is a membership change, and applying that
- * change to the previous configuration must produce the entry's configuration. The entry that ends
- * a joint change has no command.
+ * Checks that a received entry is consistent. An entry must have a configuration if and only if its
+ * command is a membership change, and applying that change to the previous configuration must
+ * produce the entry's configuration. The exception is the entry that ends a joint change, which has
+ * no command.
  *
- * @param removed members whose removal is applied here
+ * @param removed members whose removal this member has applied
  * @throws MalformedMessageError
  */
 export function checkChangeEntry(

@@ -58,10 +58,10 @@ export const MAX_MANAGED_LEARNERS = 32;
 /**
  * The leader's queue of membership changes.
  *
- * Invariant: a change is checked against the members that are in force. To ensure this, the queue
- * appends a change only after the previous one was applied here, and it checks and appends each
+ * Invariant: a change is checked against the current member list. To ensure this, the queue appends
+ * a change only after the leader has applied the previous one, and it checks and appends each
  * change in the same turn of the event loop. A request that is repeated in the same term gets the
- * same answer. While the autopilot moves votes, the queue waits.
+ * same answer. While the autopilot promotes or demotes members, the queue waits.
  */
 export class ReconfigurationQueue {
   #term = 0;
@@ -234,8 +234,8 @@ export function checkReconfiguration(
     if (!target) return 'MEMBER_NOT_FOUND';
     const matchIndex = view.peerMatchIndex(change.id) ?? Infinity;
     const isBehind = matchIndex < IN_SYNC_PART * view.lastIndex;
-    // Do not promote a learner that has announced its stop, because it will stop without waiting
-    // any longer.
+    // Do not promote a learner that has announced that it is stopping. As a learner it stops at
+    // once, and would not wait to be demoted again.
     if (isBehind || target.management?.isStopping) return 'MEMBER_LEARNER_NOT_READY';
   }
   if (!isStrict) return null;
@@ -255,11 +255,11 @@ export function checkReconfiguration(
       // will be promoted later.
       return checkVoters(voters, view, { started: change.isLearner ? 0 : needed, healthy: needed });
     case 'promote': {
-      // Require one started voter fewer, because the learner counts as started. Otherwise it would
-      // not be in sync.
+      // Require one started voter fewer than a majority, because the learner counts as started too.
+      // It must have started, or it could not be in sync with the leader.
       const started = largerMajority - 1;
-      // Skip the health check if the member is not a learner, because a later check refuses that
-      // with a more specific error.
+      // Skip the health check if the member is not a learner, because a later check refuses to
+      // promote such a member, with a more specific error.
       if (!target?.isLearner) return checkVoters(voters, view, { started, healthy: 0 });
       const refusal = checkVoters(voters, view, { started, healthy: needed });
       return refusal ?? (view.isHealthy(change.id) ? null : 'MEMBER_UNHEALTHY');
@@ -301,7 +301,10 @@ function toConfiguration(members: readonly MemberRecord[]): Configuration {
   };
 }
 
-/** The configuration of the entry that makes `change`. `moveVotes` is a joint change. */
+/**
+ * The Raft configuration for the log entry of `change`. For `moveVotes`, it is a joint
+ * configuration.
+ */
 export function configurationAfter(
   members: readonly MemberRecord[],
   change: MemberChange,

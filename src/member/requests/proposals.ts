@@ -15,13 +15,13 @@ interface Pending {
   /** Clock reading (ms). */
   readonly deadline: number;
   /**
-   * The term when it was proposed. If the term has changed at the timeout, the error says that the
-   * leader failed.
+   * The term in which the command was proposed. If the proposal times out in a later term, the
+   * error says that the leader failed.
    */
   readonly term: number;
   /**
-   * The term of the leader that has appended the proposal, or may have. 0 if it has not been sent
-   * yet.
+   * The term of the leader that has appended the proposal, or may have appended it. 0 if the
+   * proposal has not been sent yet.
    */
   sentTerm: number;
   /** Sends the proposal again. Null if it must not be sent again. */
@@ -29,8 +29,9 @@ interface Pending {
 }
 
 /**
- * Proposals of this member that wait for their outcome. When a command is applied, its boot id and
- * sequence identify the proposal.
+ * Proposals of this member that wait for their outcome. Each command carries a boot id, which is a
+ * random number chosen at each start of the member, and a sequence number. When the command is
+ * applied, these two identify the proposal.
  *
  * Invariant: a proposal is applied at most once. The transport delivers it at most once, and a
  * leader appends it only in the term in which it was sent. Terms never decrease along a log, so the
@@ -64,8 +65,8 @@ export class PendingProposals {
   }
 
   /**
-   * Keeps `send` until a leader has confirmed the append, to send the command again if it is lost.
-   * `send` must check the deadline.
+   * Stores `send`, which is called to send the command again if the command is lost. The function
+   * is kept until a leader has confirmed the append. `send` must check the deadline.
    */
   keep(sequence: number, send: () => void): void {
     const pending = this.#pending.get(sequence);
@@ -197,7 +198,10 @@ export function writeRefusal(
   return null;
 }
 
-/** Returns a callback that ends a request for admission control, and then calls `done`. */
+/**
+ * Returns a callback that tells admission control that the request has ended, and then calls
+ * `done`.
+ */
 export function leaving<T>(leave: Leave, done: Done<T>): Done<T> {
   return (error, result) => {
     leave(!(error instanceof MemberError));

@@ -75,8 +75,8 @@ export class Proposer {
     const invalid = writeRefusal(consensus, request.length, maxRequestBytes) ?? cost.refusal;
     if (invalid) return this.#refuse(invalid, done);
 
-    // Other members accept a change of users and roles only if it names a user
-    // (`admitForwardedCommand`).
+    // Send a trusted caller's change of users and roles as the user root, because other members
+    // accept such a change only if it names the user who makes it (`admitForwardedCommand`).
     const caller = kind === CommandKind.auth && call.caller === TRUSTED ? AS_ROOT : call.caller;
     // Read the auth revision before the write waits for admission, so that the write is rejected if
     // users or roles change in the meantime.

@@ -42,7 +42,7 @@ export class ReadBarrier {
     private readonly waiters: AppliedWaiters,
   ) {}
 
-  /** `pass` as a promise. */
+  /** Like `pass`, but returns a promise. */
   passed({ budget, remainingMs = Infinity }: RequestContext = {}): Promise<void> {
     return promised((done) => this.pass(done, undefined, budget && { budget, remainingMs }));
   }
@@ -113,8 +113,8 @@ interface SteppedRead<T> {
 }
 
 /**
- * Executes reads on what this member has applied: large ones in steps, and no faster than clients
- * receive the responses.
+ * Executes reads on the state that this member has applied. Large reads run in steps, and reads run
+ * no faster than clients receive the responses.
  */
 export class Queries {
   /** Reads that have become large. The first one runs, and the others wait for it. */
@@ -213,8 +213,8 @@ export class Queries {
 
   /**
    * Waits until the read is linearizable. Without a leader this takes seconds, and a cancelled
-   * request must not stay in memory that long. So on cancellation, `onEnd` is called early, with
-   * undefined.
+   * request must not stay in memory that long. So if the call is cancelled, `onEnd` is called
+   * early, with `undefined` as its argument.
    */
   #confirm(call: RequestContext, now: number, onEnd: OnConfirmed): void {
     const isRevoked = call.caller?.isRevoked;
@@ -263,8 +263,8 @@ export class Queries {
   /**
    * Runs the first step of a read, which is enough for most reads. If the memory budget has no room
    * for the result, the result is discarded and the read is repeated later. The step has no time
-   * limit, because a garbage collection could otherwise end it early, and a small read would then
-   * have to wait behind the long ones.
+   * limit. With a limit, a garbage collection pause could use up the time, and a small read would
+   * then be treated as a long one and wait behind the other long reads.
    */
   #firstStep(
     call: RequestContext,
@@ -344,7 +344,10 @@ function fail(done: Done<never>, error: Error | undefined): void {
 type OnConfirmed = (error?: Error | null) => void;
 type OpenRead = (kv: KvStateMachine) => SteppedRange;
 
-/** Hashes the key space with its history through `revision`, in steps; 0 means the current one. */
+/**
+ * Hashes the key space and its history through `revision`, in steps. A `revision` of 0 means the
+ * current revision.
+ */
 export function runHash(
   kv: KvStateMachine,
   scheduler: TurnScheduler,

@@ -20,14 +20,14 @@ const RECOVERED = 1.5;
 const TIMEOUTS_UNTIL_DOWN = 10;
 
 /**
- * Measures the disk of this member. If free space is below the reserve, the member logs a warning,
- * and asks the other voters whether they have enough space. If they are a majority without this
- * member, this member stops before one of its disk writes fails. Otherwise the cluster needs this
- * member, and NoSpaceAlarm rejects writes.
+ * Measures the free disk space of this member. If it is below the reserve, the member logs a
+ * warning, and asks the other voters whether they have enough space. If the voters with enough
+ * space are a majority without this member, this member stops before one of its disk writes fails.
+ * Otherwise the cluster needs this member, and NoSpaceAlarm rejects writes.
  *
- * Invariant: it stops the member only if a majority of all voters, not counting this member, has
- * answered in the same step that it has space. A voter that does not answer never counts as having
- * space.
+ * Invariant: the member stops only if, in a single call of `step`, enough other voters to form a
+ * majority of all voters have answered that they have space. A voter that does not answer never
+ * counts as having space.
  */
 export class DiskSpace {
   /** The last measurement, or Infinity before the first one. */
@@ -39,8 +39,9 @@ export class DiskSpace {
   #measuredRecordBytes = 0;
   #lacksMajority = false;
   /**
-   * The clock reading (ms) since which this member has needed to stop for lack of space, but too
-   * few voters have answered that they have space. Null otherwise, and while there is no leader.
+   * The clock reading (ms) since which this member has been waiting to stop for lack of space. It
+   * waits because too few other voters have answered that they have space. Null if the member is
+   * not waiting, or has no leader.
    */
   #silentSince: number | null = null;
 
@@ -97,8 +98,8 @@ export class DiskSpace {
     const { configuration } = consensus;
     const canLeave = hasQuorum(configuration, (id) => withSpace.includes(id));
     const now = clock.now();
-    // Count the time for which voters are silent only while there is a leader. Without one, it may
-    // be this member that is cut off.
+    // Count the time for which voters are silent only while there is a leader. Without a leader,
+    // this member may be the one that is cut off.
     const isSilent = isExhausted && !canLeave && consensus.hasActiveLeader();
     this.#silentSince = isSilent ? (this.#silentSince ?? now) : null;
     const areDown = now - (this.#silentSince ?? now) >= TIMEOUTS_UNTIL_DOWN * electionTimeoutMs;

@@ -16,8 +16,8 @@ const CHANGE_OVERHEAD_BYTES = 256;
 /** Below this fraction of the quota and of the maximum memory, the member clears its alarm. */
 const CLEAR_BELOW = 0.9;
 /**
- * A write is stored in the log, in the key space, and once more when LevelDB compacts the key
- * space.
+ * How many copies of a write can be on disk: one in the log, one in the key space, and one more
+ * while LevelDB compacts the key space.
  */
 const COPIES = 3;
 /**
@@ -30,10 +30,10 @@ const TIMEOUTS_UNTIL_DOWN = 10;
 const MAX_WAITING_WRITES = 16;
 
 /**
- * Raises the alarm NOSPACE when the keys of this member are larger than the quota, need more memory
- * than permitted, or when its disk is almost full and the cluster needs this member. Clears it
- * afterwards. While the alarm is active, the cluster rejects writes that need space. The alarm is
- * replicated, so that all members reject the same writes.
+ * Raises the alarm NOSPACE when the keys of this member exceed the quota or the memory limit, or
+ * when the member's disk is almost full and the cluster needs this member. Clears the alarm when
+ * the shortage is over. While the alarm is active, the cluster rejects writes that need space. The
+ * alarm is replicated, so that all members reject the same writes.
  *
  * Invariant: a member has at most one alarm change in flight. It clears only alarms that were
  * raised automatically, never alarms that a user raised.
@@ -113,8 +113,9 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Returns the resource that runs short if the member may use the fraction `part` of each limit,
-   * or null if none does.
+   * Returns the resource of which the member uses at least the fraction `part` of its limit, or
+   * null if there is none. The disk is returned if it is almost full and the cluster needs this
+   * member.
    */
   #shortage(part: number, moreBytes = 0): 'quota' | 'memory' | 'disk' | null {
     const { kv, quotaBytes = Infinity, maxMemoryBytes = Infinity } = this.context;
@@ -130,9 +131,9 @@ export class NoSpaceAlarm {
   }
 
   /**
-   * Clears the alarms of members that were removed or are down, because they cannot do so
-   * themselves. This is safe, because writes do not need their disks, and the other members raise
-   * their own alarms.
+   * Clears the alarms of members that were removed or are down, because those members cannot clear
+   * their own alarms. This is safe: writes do not need the disks of those members, and any running
+   * member that is short of space raises its own alarm.
    */
   #clearForMembersDown(): void {
     const { kv, consensus, clock, memberId, electionTimeoutMs } = this.context;

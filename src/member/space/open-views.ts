@@ -3,8 +3,8 @@ import type { KvStoreOnDisk } from '../../storage/kv-store.js';
 
 const MIB = 1024 * 1024;
 /**
- * An open view prevents LevelDB from freeing removed data. The retained data may be as large as the
- * view's own data plus this many bytes.
+ * An open view (a LevelDB snapshot) prevents LevelDB from freeing removed data. A view may retain
+ * as many removed bytes as the view's own size, plus this many.
  */
 const KEPT_BYTES = 64 * MIB;
 /** The bytes that a view may retain when its reader has stalled or the disk is almost full. */
@@ -19,7 +19,7 @@ export class OpenView {
   readonly compaction: number;
   readonly #dataBytes: number;
   readonly #writtenBytes: number;
-  /** The clock reading (ms) of the first check after the last read. */
+  /** The clock reading (ms) at which `limit` first ran after the view was last read. */
   #idleSince = Infinity;
 
   constructor(

@@ -5,31 +5,32 @@ import type { MemberContext } from '../context.js';
 import type { KeySpace } from '../member-disk.js';
 
 const MIB = 1024 * 1024;
-/** With less garbage than this in the whole key space, a search is not worthwhile. */
+/** With less garbage than this in the whole key space, searching for it is not worthwhile. */
 const MIN_GARBAGE_BYTES = MIB;
 /**
- * A part is rewritten when this fraction of it is garbage, so at most three bytes are rewritten for
- * each byte that is freed.
+ * A part of the key space is rewritten when this fraction of it is garbage, so at most three bytes
+ * are rewritten for each byte that is freed.
  */
 const MIN_GARBAGE_PART = 0.25;
 /**
- * The key space as a whole may contain the same fraction of garbage, but no more than this fraction
- * of the free disk space.
+ * The reclaimer does nothing while the garbage in the whole key space is below both
+ * MIN_GARBAGE_PART of the files and this fraction of the free disk space.
  */
 const TOLERATED_PART_OF_FREE_SPACE = 0.01;
 /**
- * A step is assumed to need free space for at most the data in use, plus this many bytes for the
- * latest writes.
+ * One step of rewriting is assumed to need at most as much free space as the data in use, plus this
+ * many bytes for the latest writes.
  */
 const SPARE_STEP_BYTES = 16 * MIB;
 
 /**
- * Returns the space of compacted history to the file system (docs/decisions/0017). It compares the
- * files with the data in use, part by part, and rewrites the parts with much garbage. It does not
- * save its progress, because after a restart the same comparison finds the remaining garbage.
+ * Returns the space of compacted history to the file system (docs/decisions/0017). It divides the
+ * key space into parts by revision, compares the size of each part's files with the data in use,
+ * and rewrites the parts with much garbage, one in each step. It does not save its progress,
+ * because after a restart the same comparison finds the remaining garbage.
  *
- * Invariant: at most one step runs at a time, and it begins only if the disk was just found to have
- * the free space that it needs.
+ * Invariant: at most one step runs at a time, and a step begins only if a fresh measurement shows
+ * that the disk has enough free space for it.
  */
 export class SpaceReclaimer {
   /** The last compaction whose space was returned. */
@@ -46,8 +47,8 @@ export class SpaceReclaimer {
   ) {}
 
   /**
-   * The free space, counting the space that the current step uses temporarily as free. Otherwise a
-   * step could raise an alarm or stop the member.
+   * The free disk space. Space that the current step occupies only temporarily is counted as free,
+   * because otherwise a step could raise an alarm or stop the member.
    */
   async freeBytes(): Promise<number> {
     const earlierStep = this.#step;
@@ -77,9 +78,10 @@ export class SpaceReclaimer {
   }
 
   /**
-   * Whether there is enough garbage to justify a pass. Even a pass that finds little is expensive,
-   * because it begins by writing a LevelDB table file, which LevelDB then merges with every file
-   * that holds records deleted by that table.
+   * Whether there is enough garbage to justify a pass over the key space. Even a pass that finds
+   * little garbage is expensive. It begins by writing the recent changes, including deletions, to a
+   * LevelDB table file, and LevelDB then merges that file with every file that holds one of the
+   * deleted records.
    */
   async #hasGarbage(): Promise<boolean> {
     const fileBytes = await this.keySpace.sizeBytes();

@@ -41,8 +41,8 @@ export interface Cluster extends Reports {
 }
 
 /**
- * The findings that are valid even if only some members were asked. The metrics ask only the local
- * member.
+ * Returns the findings that are valid even if only some members were asked. The metrics use this
+ * function, because they ask only the local member.
  */
 export function checkReports(cluster: Reports): Finding[] {
   return [alarms, ownReports, backups].flatMap((check) => [...check(cluster)]);
@@ -101,7 +101,8 @@ function* ownReports({ reports }: Reports): Generator<Finding> {
   for (const member of reports) {
     const { findings, errors, secondClusterUrl: url } = member.status;
     if (url) yield finding('SECOND_CLUSTER', `split brain: a second cluster answers at ${url}`);
-    // Members of 0.3.0 and of etcd report only text.
+    // Members that run 0.3.0 or etcd report no findings, only error texts. Turn those into
+    // findings.
     const all =
       findings.length > 0 ? findings : errors.map((text) => finding('REPORTED_ERROR', text));
     for (const own of all.filter(({ subject }) => subject !== 'alarms')) {
@@ -139,8 +140,9 @@ function* backups({ reports }: Reports): Generator<Finding> {
 }
 
 /**
- * Reports the problems of individual members. Reports none without a majority, because no member
- * can be replaced or removed then, and the summary already gives the remedy.
+ * Reports the problems of individual members. Reports nothing if the cluster has lost its majority,
+ * because no member can be replaced or removed then, and the summary of the cluster's health
+ * already gives the remedy.
  */
 function* eachMember({ members, reports, hasMajority }: Cluster): Generator<Finding> {
   if (!hasMajority) return;

@@ -15,7 +15,7 @@ const STORING = 'see docs/how-to/runbooks.md, "A member does not store entries"'
 const DIVERGENCE = 'see docs/how-to/runbooks.md, "Logs that have diverged"';
 
 const FINDINGS = {
-  // One of these is the summary of a verdict.
+  // The summary of a verdict (verdict.ts) has exactly one of the following codes.
   HEALTHY: ['ok', 'cluster', ''],
   DEGRADED: ['error', 'cluster', ''],
   REJECTS_WRITES: ['critical', 'cluster', ''],
@@ -29,7 +29,7 @@ const FINDINGS = {
       'see docs/how-to/runbooks.md, "When the majority is lost"',
   ],
 
-  // The code of an alarm is its name.
+  // The finding for an alarm has the alarm's name as its code.
   NOSPACE: ['critical', 'alarms', `delete keys and compact, or free disk space; ${SPACE}`],
   CORRUPT: ['critical', 'alarms', 'see docs/how-to/runbooks.md, "Members that differ"'],
   RESTORED: ['error', 'alarms', 'check the keys and users, then run `raftkv alarm disarm`'],

@@ -39,8 +39,9 @@ export class HealthCheck {
     const limitMs = STALLED_AFTER * electionTimeoutMs;
     const isAwaited = (id: bigint): boolean => {
       const { isHealthy, stalledMs, storedIndex } = consensus.memberHealth(id);
-      // Just after an election, no follower counts as healthy yet. So also wait for a voter that
-      // has not been stalled long enough to be judged.
+      // Wait for healthy members to store the entry. Just after an election, no follower counts as
+      // healthy yet, so also wait for each voter until it has been stalled long enough to count as
+      // unhealthy.
       const isUndecided = hasVote(consensus.configuration, id) && stalledMs < limitMs;
       return storedIndex < entry.index && (isHealthy || isUndecided);
     };
@@ -49,8 +50,9 @@ export class HealthCheck {
       if (health === undefined || clock.now() >= at + limitMs) return health;
       const isWaiting = allMemberIds(consensus.configuration).some(isAwaited);
       const isComplete = clock.now() >= entry.at + limitMs || !isWaiting;
-      // If the majority seems to be lost, keep polling until the time limit. After this process was
-      // suspended, all other members seem to have failed until it has read their replies.
+      // If the majority seems to be lost, keep polling until the time limit. This process may have
+      // been suspended, and then all other members seem to have failed until it has read their
+      // replies.
       if (isComplete && health.tolerance >= 0) return health;
     }
   }

@@ -33,8 +33,8 @@ const isLed = ({ status }: DescribedMember) => status !== undefined && status.le
 export function judge(members: readonly DescribedMember[], wantedVoters = 0): Verdict {
   const sets = votersAmong(members);
   const voters = members.filter(isVoter);
-  // If a majority has a leader, a member without a leader is partitioned or belongs to another
-  // timeline.
+  // If a majority has a leader, count only the members that have a leader as present. A member that
+  // answers but has no leader is then partitioned, or belongs to another timeline.
   const isPresent = failureTolerance(sets, isLed) >= 0 ? isLed : answers;
   const isHealthy = (member: DescribedMember) => isPresent(member) && !member.isUnhealthy;
   const survivesLoss = (lost: readonly DescribedMember[]) =>

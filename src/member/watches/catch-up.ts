@@ -72,7 +72,7 @@ function readKey(log: ChangeLog, watch: HubWatch, current: number, budget: TurnB
   const { prevKv } = watch.request;
   let through = 0;
   for (const change of changes) {
-    // A batch contains complete revisions only.
+    // End the batch only where a new revision begins, because it must contain complete revisions.
     if (prevKv && budget.bytes <= 0 && through > 0 && change.revision > through) {
       return { events, through };
     }
@@ -100,8 +100,8 @@ function readRange(
     const wasKnown = recent.has(revision);
     const all = recent.at(log, revision);
     const matching = all?.filter((event) => watch.matches(event.key, event.isDelete));
-    // Charge a whole turn for a large revision that was not cached, because finding out that it is
-    // large can take that long.
+    // If the revision is large and was not cached, spend the budget of a whole turn, because
+    // finding out that a revision is large can take a whole turn.
     budget.spend(all?.length ?? (wasKnown ? 1 : TURN_CHANGES), 0);
     if (matching === undefined || (prevKv && hasLargePrevKvs(matching))) {
       return revision === watch.next ? null : { events, through: revision - 1 };

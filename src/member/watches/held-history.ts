@@ -12,14 +12,18 @@ interface Hold {
   readonly log: ChangeLog;
   /** The clock reading (ms) at which the hold began. */
   readonly begunAt: number;
-  /** When (clock, ms) `expire` first found the watch to be slow. Infinity while it is not slow. */
+  /**
+   * The clock reading (ms) at which `expire` first found the watch in the state `slow`. Infinity
+   * while the watch is in another state.
+   */
   idleSince: number;
 }
 
 /**
- * Protects history for watches that were up to date and must now read a large revision from
- * history. Their clients are not at fault, so compactions must not remove the events or previous
- * values that such a watch needs until it is synced again.
+ * Protects history from compaction for watches that were up to date, but must now read a large
+ * revision from history. Such a watch has fallen behind through no fault of its client. So
+ * compactions must not remove the events or previous values that it needs until it is synced again.
+ * The protection for one watch is called a hold.
  */
 export class HeldHistory {
   readonly #holds = new Map<HubWatch, Hold>();

@@ -247,8 +247,8 @@ export class WatchHub {
 
   #advance(watch: HubWatch, kv: WatchedKeys, budget: TurnBudget): void {
     budget.spend(1, 0);
-    // A watch that needs compacted revisions reads them from its held history, and must not use the
-    // shared cache of events.
+    // A watch that needs compacted revisions reads them from the history that HeldHistory has kept
+    // for it, and must not use the shared cache of events.
     const held = watch.next <= kv.compactRevision ? this.#held.findLog(watch) : undefined;
     const log = held ?? kv.changes;
     const recent = held ? new RecentEvents(this.#turnChanges) : this.#recent;
@@ -345,7 +345,10 @@ export class WatchHub {
     }
   }
 
-  /** Watches that match a large revision read it from history. The others stay synced. */
+  /**
+   * Moves the watches that match a large revision out of the synced watches, so that they read the
+   * revision from history. The other watches stay synced.
+   */
   *#unsyncMatching(log: ChangeLog, revision: number): Steps<void> {
     const seen = new Set<WatchGroup>();
     for (const { key, isDelete } of log.at(revision)) {

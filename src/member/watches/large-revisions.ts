@@ -20,10 +20,11 @@ export interface PartReceiver {
 }
 
 /**
- * Sends revisions that are too large for one turn of the event loop, in parts. One part is in
- * memory at a time, however many watches wait. Watches that need the same events form a party, for
- * which they are read and encoded once. Parties are served one after the other. A watch whose
- * reader is slow leaves its party, so it does not delay the others.
+ * Sends revisions that are too large for one turn of the event loop, in parts. Only one part is in
+ * memory at a time, however many watches wait. Watches that need the same events form a group,
+ * called a party, and the events are read and encoded once for the whole party. Parties are served
+ * one after the other. A watch whose reader is slow leaves its party, so it does not delay the
+ * others.
  */
 export class LargeRevisions {
   /** The waiting parties, in the order in which they are served. */
@@ -57,7 +58,7 @@ export class LargeRevisions {
     if (party?.delete(watch) === true && party.size === 0) this.#waiting.delete(name);
   }
 
-  /** Stops reading, and gives the watches of the current party back. */
+  /** Stops reading, and returns the watches of the current party to the hub. */
   interrupt(): void {
     for (const watch of this.#current?.party ?? []) this.receiver.giveBack(watch);
     this.#current?.log.release();

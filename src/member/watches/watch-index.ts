@@ -52,8 +52,8 @@ export class WatchIndex {
   }
 
   /**
-   * Takes constant time, because closing one connection can remove 100,000 watches in a single turn
-   * of the event loop.
+   * Removes a watch. This must take constant time, because closing one connection can remove
+   * 100,000 watches in a single turn of the event loop.
    */
   remove(watch: HubWatch): void {
     const { group } = watch;

@@ -147,8 +147,8 @@ export class SharedEvent implements KeyChange {
 
   encoded(withPrevKv: boolean): Buffer {
     if (!withPrevKv || this.change.isCreation) return (this.#plain ??= this.#encode(null));
-    // A previous value that is compacted by now must not be returned, even if it is cached, because
-    // the result would then depend on earlier calls.
+    // If the previous value has been compacted in the meantime, do not return it, even if it is
+    // cached. Otherwise the result would depend on whether an earlier call had cached the value.
     if (!this.log.reachesBefore(this.change.revision)) return this.encoded(false);
     if (this.#withPrevKv === null) {
       const prevKv = this.log.before(this.change.key, this.change.revision);

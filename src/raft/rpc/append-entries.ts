@@ -19,7 +19,7 @@ import { checkLeader, checkNewEntries } from '../plausibility.js';
 import type { Raft } from '../raft.js';
 import { isResponding, sendSnapshotTo } from './install-snapshot.js';
 
-/** Sends `peer` the entries that it lacks, as far as its window allows. */
+/** Sends `peer` the entries that it lacks, up to the limit on messages in flight. */
 export function replicateTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
   if (!progress) return;
@@ -41,8 +41,8 @@ export function replicateTo(raft: Raft, peer: MemberId): void {
 }
 
 /**
- * Sends a message without entries: it carries the commit index and the number of the confirmation
- * round.
+ * Sends an AppendEntries without entries. It carries the commit index, and the number of the
+ * current round in which the leader confirms its leadership for reads.
  */
 export function sendHeartbeatTo(raft: Raft, peer: MemberId): void {
   const progress = raft.progress.get(peer);
@@ -73,13 +73,19 @@ export function announceCommitIndex(raft: Raft, peer: MemberId, progress: Progre
   }
 }
 
-/** Whether a client of `peer` waits, and a message would let the peer commit more. */
+/**
+ * Whether a client of `peer` is waiting for a commit, and a message from the leader would let the
+ * peer advance its commit index.
+ */
 export function needsCommitIndex(raft: Raft, peer: MemberId, progress: Progress): boolean {
   if (progress.isAwaitingCommit && !progress.knowsCommitIndex(raft.commitIndex)) return true;
   return progress.sentCommitIndex < announceableIndex(raft, peer, progress);
 }
 
-/** Whether announceCommitIndex is about to send a message. */
+/**
+ * Whether any peer needs the commit index at once, so that announceCommitIndex is about to send it
+ * a message.
+ */
 export function isCommitAwaited(raft: Raft): boolean {
   for (const [peer, progress] of raft.progress) {
     if (needsCommitIndex(raft, peer, progress)) return true;
@@ -128,7 +134,7 @@ function send(
   raft.spawn(() => appendEntriesTo(raft, peer, progress, args));
 }
 
-/** Sender: one task per RPC. */
+/** Sends one AppendEntries and handles the reply. Each RPC runs in its own task. */
 async function appendEntriesTo(
   raft: Raft,
   peer: MemberId,
@@ -167,8 +173,8 @@ function onAppendEntriesReply(
   const progress = raft.progress.get(peer);
   if (!progress) return;
   if (hasForgottenCommit(raft, reply.commitIndex)) {
-    // Stepping down is enough. Either the next leader has the lost entries, or the peer will reject
-    // that leader.
+    // This leader has lost entries that the peer has committed. It only needs to step down, because
+    // either the next leader has those entries, or the peer will reject that leader.
     raft.ports.logger.error(
       { peer: formatId(peer), peerCommitIndex: reply.commitIndex, lastIndex: raft.log.lastIndex },
       'stepping down, this leader has lost entries that a peer has committed',
@@ -193,14 +199,18 @@ function onAppendEntriesReply(
       onLostEntries(raft, peer, progress, acknowledged);
     }
     if (!reply.needsSnapshot) onMismatch(raft, progress, args, reply);
-    // If matchIndex is not 0, the reply is stale because the peer has since installed a snapshot.
+    // The peer asks for its first snapshot. If its matchIndex is not 0, it has installed one since
+    // it sent this reply, so ignore the request.
     else if (progress.matchIndex === 0) beginSnapshot(raft, peer, progress);
   }
   if (knowsItsRemoval(raft, progress, args, reply)) raft.progress.delete(peer);
   else replicateTo(raft, peer);
 }
 
-/** Whether the peer has the entry that removed it, and knows that it is committed. */
+/**
+ * Whether the peer has stored the entry that removes it from the cluster, and knows that this entry
+ * is committed.
+ */
 function knowsItsRemoval(
   { commitIndex }: Raft,
   { leftAt, matchIndex }: Progress,
@@ -213,7 +223,7 @@ function knowsItsRemoval(
 /**
  * Whether a rejection shows that the peer's disk has lost an entry that it had acknowledged. A late
  * message cannot cause this, because the leader's log only grows within a term, and a follower
- * never deletes entries that match it.
+ * never deletes entries that match the leader's log.
  */
 function lacksAcknowledged(
   { log }: Raft,
@@ -282,8 +292,8 @@ function onMatch(raft: Raft, progress: Progress, args: AppendEntriesArgs): void 
 }
 
 /**
- * The logs differ at prevLogIndex. Leader and follower both skip whole terms that cannot match
- * (§5.3, README.md).
+ * Handles a reply that says that the logs differ at prevLogIndex. To find the last matching entry
+ * quickly, leader and follower both skip whole terms that cannot match (§5.3, README.md).
  */
 function onMismatch(
   raft: Raft,
@@ -305,7 +315,9 @@ function onMismatch(
   progress.backToProbe(shared + 1);
 }
 
-/** There was no reply. The entries are sent again with the next heartbeat. */
+/**
+ * Handles an AppendEntries that got no reply. Its entries are sent again with the next heartbeat.
+ */
 function onAppendEntriesLost(
   raft: Raft,
   peer: MemberId,
@@ -323,7 +335,10 @@ function sendAgain(progress: Progress, args: AppendEntriesArgs): void {
   if (progress.mode === 'replicate' && !isStored) progress.backToProbe(progress.matchIndex + 1);
 }
 
-/** Records that the peer accepted this leader after `round` began (thesis 6.4). */
+/**
+ * Records that the peer still accepted this member as leader after the read confirmation round
+ * `round` had begun (thesis 6.4).
+ */
 function confirmRound(raft: Raft, progress: Progress, round: number): void {
   if (round <= progress.ackedRound) return;
   progress.ackedRound = round;
@@ -427,7 +442,8 @@ export function handleAppendEntries(raft: Raft, args: AppendEntriesArgs): Decisi
  */
 function handleWhileInstalling(raft: Raft, args: AppendEntriesArgs): Decision | null {
   if (args.entries.length > 0) return null;
-  // These hints tell the leader that no acknowledged entry was lost.
+  // Echo prevLogIndex and prevLogTerm as the conflict hint, so that the leader does not conclude
+  // that this member has lost acknowledged entries.
   return reject(raft, args.prevLogIndex, args.prevLogTerm);
 }
 
@@ -456,8 +472,8 @@ function rejection(raft: Raft): AppendEntriesReply {
 }
 
 /**
- * Null when the log contains (prevLogTerm, prevLogIndex). Otherwise the conflict hint: the last
- * index that may match, and its term.
+ * Returns null if the log contains (prevLogTerm, prevLogIndex). Otherwise returns the conflict
+ * hint, which consists of the last index that may match and the term at that index.
  */
 function findMismatch(
   raft: Raft,

@@ -33,8 +33,9 @@ function takeBatch(
 }
 
 /**
- * Sender: one task per RPC. If the term ends before the reply arrives, the outcome is unknown. The
- * leader may be frozen, and only the next leader's log shows whether the proposals were appended.
+ * Sends one batch of proposals to the leader. Each RPC runs in its own task. If the term ends
+ * before the reply arrives, the outcome is unknown. The leader may be frozen, and only the next
+ * leader's log shows whether the proposals were appended.
  */
 async function forwardProposalsTo(
   raft: Raft,
@@ -59,7 +60,10 @@ async function forwardProposalsTo(
   }
 }
 
-/** The proposal was certainly not appended, so it may be sent again. */
+/**
+ * Queues a proposal again, to be resent after a short backoff. This is safe because the proposal
+ * was certainly not appended.
+ */
 function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
   raft.waiting.backoffUntil = raft.ports.clock.now() + raft.options.heartbeatIntervalMs;
   raft.waiting.addProposal(proposal);
@@ -67,9 +71,9 @@ function waitForLeader(raft: Raft, proposal: WaitingProposal): void {
 }
 
 /**
- * Receiver: replies with the position of the entries. The member that forwarded them learns from
- * AppendEntries that they are committed. Rejects with MalformedMessageError, and appends nothing,
- * when a proposal cannot be decoded.
+ * Receiver: appends the proposals and replies with the index of the first one, without waiting for
+ * the commit. The member that forwarded them learns of the commit from a later AppendEntries.
+ * Rejects with MalformedMessageError, and appends nothing, when a proposal cannot be decoded.
  */
 export async function answerForwardProposals(
   raft: Raft,
@@ -82,8 +86,9 @@ export async function answerForwardProposals(
 }
 
 /**
- * Appends all proposals or none. They are appended only in the term of the message, because after
- * that term the member that forwarded them may send them again to the next leader.
+ * Appends all proposals or none. They are appended only if the term of the message is still the
+ * current term, because once that term is over, the member that forwarded them may send them again
+ * to the next leader.
  */
 function handleForwardProposals(raft: Raft, args: ForwardProposalsArgs): ForwardProposalsReply {
   const term = raft.currentTerm;

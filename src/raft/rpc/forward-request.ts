@@ -2,7 +2,8 @@ import type { ForwardedRequest, ForwardedResponse } from '../messages.js';
 import type { Raft } from '../raft.js';
 
 /**
- * Sender: one task per RPC. Resolves to undefined when there is no other leader, or no response.
+ * Sends a request to the leader. Resolves to undefined if no other member is known to be the
+ * leader, or if there is no response.
  */
 export async function forwardRequest(
   raft: Raft,

@@ -14,20 +14,20 @@ import type { OutgoingSnapshot } from '../ports.js';
 import type { Raft } from '../raft.js';
 
 /**
- * After this many chunks in a row without a reply the transfer is aborted. The next probe starts
- * another one.
+ * The transfer is aborted when this many chunks in a row get no reply. The next time the leader
+ * probes the peer, it starts a new transfer.
  */
 const MAX_UNANSWERED_CHUNKS = 20;
 
 /**
- * A peer that has not replied to anything, not even to heartbeats, for this many election timeouts
- * is down.
+ * A peer is considered down if it has not replied to anything, not even to heartbeats, for this
+ * many election timeouts.
  */
 const TIMEOUTS_UNTIL_DOWN = 3;
 
 /**
- * Only a peer that responds is sent a snapshot, because an open snapshot prevents the leader from
- * freeing the disk space of deleted data.
+ * Whether the peer has replied recently. Only such a peer is sent a snapshot, because an open
+ * snapshot prevents the leader from freeing the disk space of deleted data.
  */
 export function isResponding({ ports, options }: Raft, { lastAckAt }: Progress): boolean {
   return ports.clock.now() - lastAckAt < TIMEOUTS_UNTIL_DOWN * options.electionTimeoutMs;
@@ -160,9 +160,9 @@ export async function answerInstallSnapshot(
     if (raft.stopped || raft.currentTerm !== args.term) return null;
   }
   const reply = decided === 'write' ? raft.guard(() => progressReply(raft, args)) : decided;
-  // Before replying `installed`, wait until the log is on disk through the snapshot's index.
-  // Committed entries may not be stored here yet, and the leader never resends them after that
-  // reply.
+  // Before replying `installed`, wait until the log is on disk through the snapshot's index. This
+  // member may have committed those entries without having stored them yet, and the leader never
+  // resends them after that reply.
   await (reply?.installed
     ? raft.disk.untilSaved(args.snapshot.index)
     : raft.disk.untilHardStateSaved());
@@ -170,8 +170,8 @@ export async function answerInstallSnapshot(
 }
 
 /**
- * Returns the reply, `write` if this is the next expected chunk, or `ignore`. After `ignore` no
- * reply is sent, and the leader aborts the transfer.
+ * Decides what to do with a chunk. Returns a reply to send at once, `write` if this is the next
+ * expected chunk, or `ignore`. After `ignore` no reply is sent, and the leader aborts the transfer.
  */
 function handleInstallSnapshot(
   raft: Raft,
@@ -294,7 +294,10 @@ function logUnlessDiskFailed(raft: Raft, error: unknown, { index }: SnapshotMark
   );
 }
 
-/** The current transfer, or a new one. Null when the disk is full. */
+/**
+ * Returns the transfer that the chunk belongs to, and begins a new one if necessary. Resolves to
+ * null if the disk is full.
+ */
 async function transferFor(
   raft: Raft,
   args: InstallSnapshotArgs,
@@ -321,7 +324,8 @@ async function transferFor(
 
 /** Resolves when the applier has installed the snapshot. */
 async function install(raft: Raft, transfer: IncomingTransfer): Promise<void> {
-  // A candidate may become leader, and the log of a leader must not be replaced.
+  // Only a follower installs the snapshot, because a candidate may become leader, and the log of a
+  // leader must not be replaced.
   if (raft.stopped || raft.role !== 'follower' || raft.hasStateThrough(transfer.marker.index)) {
     await transfer.incoming.abandon();
     return;

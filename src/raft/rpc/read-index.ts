@@ -10,7 +10,8 @@ import { confirmedRound, needsCommitIndex, sendHeartbeatTo } from './append-entr
  * entry of its own term (§8), the reads stay in `raft.waiting`, which fails them at their deadline.
  */
 export function beginReadRound(raft: Raft): void {
-  // Check the open rounds again, because a member whose reply was missing may have been removed.
+  // Check again whether the rounds in flight are confirmed. A member whose reply they were waiting
+  // for may have been removed from the cluster.
   if (raft.readRounds.areInFlight) raft.readRounds.confirm(confirmedRound(raft));
   if (!raft.readRounds.hasRoom || !raft.hasCommittedInTerm()) return;
   const reads = raft.waiting.takeReads(MAX_READS_PER_ROUND);
@@ -23,7 +24,10 @@ export function beginReadRound(raft: Raft): void {
   if (reads.length === MAX_READS_PER_ROUND) raft.scheduleTurn();
 }
 
-/** If leadership is lost before the round is complete, its reads wait for the next leader. */
+/**
+ * Returns the callback that finishes `reads` when their round is confirmed. If leadership is lost
+ * before that, the reads are queued again for the next leader.
+ */
 function confirmOrWaitOn(raft: Raft, reads: readonly WaitingRead[]): ReadIndexDone {
   return (readIndex) => {
     if (readIndex === null) for (const read of reads) raft.waiting.addRead(read);
@@ -47,8 +51,8 @@ export function requestReadIndex(raft: Raft, leader: MemberId): void {
 }
 
 /**
- * Sender: one task per RPC. The reply is valid only for reads that arrived before the request was
- * sent.
+ * Asks the leader for a read index. Each RPC runs in its own task. The reply is valid only for
+ * reads that arrived before the request was sent.
  */
 async function readIndexFrom(
   raft: Raft,
@@ -106,18 +110,18 @@ function addForwardedRead(raft: Raft, args: ReadIndexArgs, done: ReadIndexDone):
 }
 
 /**
- * Whether a request from `origin` in this term needs no confirmation round. The origin sent the
- * request after its reads had begun, and was still in this term at that time. This leader is still
- * in this term now. If these two members form a majority, as among three voters, no later term can
- * have had a leader when the reads began.
+ * Whether a ReadIndex request from `origin` in the current term can be answered without a
+ * confirmation round. `origin` was still in this term when it sent the request, which was after its
+ * reads had begun. This leader is still in this term now. So if these two members form a majority,
+ * as they do among three voters, no later term can have had a leader when the reads began.
  */
 function isConfirmedBy(raft: Raft, origin: MemberId): boolean {
   return raft.hasCommittedInTerm() && isMajorityWith(raft, origin);
 }
 
 /**
- * A client of `peer` waits until `index` is applied there, so the peer must learn of the commit at
- * once.
+ * Records that a client of `peer` is waiting for `index` to be applied there, so that the peer is
+ * told as soon as that index is committed.
  */
 function awaitCommitAt(raft: Raft, peer: MemberId, index: number): void {
   const progress = raft.progress.get(peer);

@@ -4,7 +4,10 @@ import { findDivergence } from '../divergence.js';
 import type { MemberId, RequestVoteArgs, RequestVoteReply } from '../messages.js';
 import type { Raft } from '../raft.js';
 
-/** Starts an election (§5.2), with a pre-vote unless the leader has asked for the election. */
+/**
+ * Starts an election (§5.2). If pre-vote is enabled, a pre-vote comes first, except in a leadership
+ * transfer.
+ */
 export function startElection(raft: Raft, leadershipTransfer = false): void {
   if (raft.options.preVote && !leadershipTransfer) {
     raft.becomePreCandidate();
@@ -54,7 +57,7 @@ function askForVotes(
   for (const peer of raft.peers) raft.spawn(() => requestVoteFrom(raft, peer, args));
 }
 
-/** Sender: one task per RPC. */
+/** Sends one RequestVote and handles the reply. Each RPC runs in its own task. */
 async function requestVoteFrom(raft: Raft, peer: MemberId, args: RequestVoteArgs): Promise<void> {
   const reply = await raft.ports.transport.requestVote(peer, args);
   if (reply && !raft.stopped) onRequestVoteReply(raft, peer, args, reply);
@@ -77,7 +80,10 @@ export function onRequestVoteReply(
   countVote(raft, peer);
 }
 
-/** A repeated reply counts as one vote. */
+/**
+ * Counts a vote, and advances the election if there is a majority. A duplicate reply from the same
+ * voter is not counted twice.
+ */
 function countVote(raft: Raft, voter: MemberId): void {
   raft.votes.add(voter);
   if (!hasQuorum(raft.configuration, (member) => raft.votes.has(member))) return;

@@ -35,8 +35,8 @@ export function transferLeadership(
 
 /**
  * Returns the voter with the highest matchIndex, and among equals the one that replied most
- * recently. It never returns a voter that is about to lose its vote. Returns null if there is no
- * other voter, or if this member is not the leader.
+ * recently. It never returns a voter that is about to be removed or demoted. Returns null if there
+ * is no other voter, or if this member is not the leader.
  *
  * @param isCandidate which voters to consider
  */
@@ -101,7 +101,9 @@ export function sendTimeoutNow(raft: Raft, peer: MemberId): void {
   raft.spawn(() => timeoutNowTo(raft, peer, args));
 }
 
-/** Sender: one task per RPC. If the message is lost, the transfer ends at its deadline. */
+/**
+ * Sends one TimeoutNow, in its own task. If the message is lost, the transfer ends at its deadline.
+ */
 async function timeoutNowTo(raft: Raft, peer: MemberId, args: TimeoutNowArgs): Promise<void> {
   const reply = await raft.ports.transport.timeoutNow(peer, args);
   if (reply && !raft.stopped) raft.observeTerm(reply.term);

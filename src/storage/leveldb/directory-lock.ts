@@ -10,7 +10,7 @@ export const LOCK_NAME = 'lock';
 /**
  * Locks an existing directory until the returned function is called or the thread ends. Node.js
  * cannot lock files, so this opens empty LevelDB databases instead. The locks of the real databases
- * are not enough, because their files are changed before they are opened.
+ * are not enough, because a member changes the files of those databases before it opens them.
  *
  * If a process tries to lock a database that it has already locked, LevelDB refuses, but it also
  * releases the operating system's lock that the process held. Two databases are therefore needed.

@@ -21,13 +21,13 @@ const FIELDS: Readonly<Record<number, string>> = {
 };
 
 const FOOTER_BYTES = 48;
-/** The compression and the checksum of a block. */
+/** The size of a block's trailer, which holds the compression type and the checksum. */
 const TRAILER_BYTES = 5;
 const UNCOMPRESSED = 0;
 /** Each key in a table ends with a sequence number and a type. */
 const VERSION_BYTES = 8;
 
-/** Reads bytes and varints. A varint beyond the end throws RangeError. */
+/** Reads bytes and varints. Throws RangeError if a varint extends beyond the end of the data. */
 class Cursor {
   at = 0;
 

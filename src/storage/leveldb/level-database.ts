@@ -17,7 +17,7 @@ const MIB = 1024 * 1024;
 const PAGE_PAIRS = 1000;
 const PAGE_BYTES = MIB;
 
-/** No record has this key, and all others come after it. */
+/** A key that no record has, and that sorts before the keys of all records. */
 const FIRST_KEY = Buffer.of(0x00);
 
 /**
@@ -26,7 +26,10 @@ const FIRST_KEY = Buffer.of(0x00);
 const OPERATIONS_PER_TURN = 1000;
 const BYTES_PER_TURN = 4 * MIB;
 
-/** The most that one merge of the key space writes, unless it merges level 0. */
+/**
+ * The maximum number of bytes that LevelDB writes in one merge in the key space database. Merges of
+ * level 0 can write more.
+ */
 const MERGE_BYTES = 32 * MIB;
 /** The rows of levels 0 and 1 in `leveldb.stats`: level, number of files, MiB. */
 const TOP_LEVELS = /^ +[01] +\d+ +(\d+) /gm;
@@ -45,7 +48,7 @@ export class LevelDatabase implements Database {
   /** Settles when all writes have ended. Null if no write is in flight. */
   #lastWrite: Promise<void> | null = null;
   #failure: Error | null = null;
-  /** Modification time of the directory at the last sync of its file names. */
+  /** The modification time that the database's directory had when the directory was last synced. */
   #syncedChangeMs = 0;
 
   /**
@@ -102,8 +105,8 @@ export class LevelDatabase implements Database {
    * LevelDB rewrites a table only to merge it with newer data from the level above. It never
    * rewrites the last level alone, even if that contains deleted data. This method therefore writes
    * deletions of the range's two bounds. They form a small table that spans the range, and that
-   * LevelDB must merge down through all levels. The view keeps LevelDB from dropping these
-   * deletions before they have reached the last level.
+   * LevelDB must merge down through all levels. A view is held open meanwhile, which keeps LevelDB
+   * from dropping these deletions before they have reached the last level.
    */
   async compact({ gte, lt }: ScanRange): Promise<void> {
     const view = this.snapshot();
@@ -183,7 +186,8 @@ export class LevelDatabase implements Database {
   }
 
   async #syncNames(changeMs: number): Promise<void> {
-    // If the change is too recent to trust its modification time, the next write syncs again.
+    // If the directory changed only just now, a further change could get the same modification
+    // time. In that case do not record the time, so that the next write syncs again.
     if (Date.now() - changeMs > CLOCK_TICK_MS) this.#syncedChangeMs = changeMs;
     await syncFile(this.level.location);
   }

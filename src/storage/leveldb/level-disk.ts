@@ -26,9 +26,10 @@ const RAFT_TUNING = {
   maxOpenFiles: 64,
 };
 /**
- * The state machine's values are read at random through the state machine's own cache. One merge of
- * LevelDB covers up to 25 files, so the file size limits how long a merge takes and how much free
- * space it needs. A write to the log waits while one of these files is synced.
+ * LevelDB's settings for the key space. Values are read in random order, and the state machine
+ * caches them itself. One merge in LevelDB covers up to 25 files, so the file size limits how long
+ * a merge takes and how much free space it needs. The file size also limits how long a write to the
+ * Raft log is delayed, because that write waits while one of these files is synced.
  */
 const KV_TUNING = {
   writeBufferSize: 8 * MIB,
@@ -66,11 +67,11 @@ export class DiskMeters {
 
 /** How a data directory is used. */
 export interface DirectoryOptions {
-  /** Directory of the log (`--wal-dir`). Null: the data directory. */
+  /** The directory of the log (`--wal-dir`). If null, the log is in the data directory. */
   readonly logDir?: string | null;
   /** False with `--unsafe-no-fsync`. */
   readonly isSynced?: boolean;
-  /** The factor for the sizes of the write buffers. Default: 1. */
+  /** The sizes of the write buffers are multiplied by this factor. Default: 1. */
   readonly bufferScale?: number;
 }
 
@@ -153,8 +154,8 @@ export class LevelDisk implements Disk {
       const level = await (create ? open() : withNewestManifest(location, open));
       const { meters, isSynced } = this;
       if (!isLog) return new LevelDatabase(level, meters.kv, isSynced);
-      // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows
-      // LevelDB does not share its files.
+      // Preallocation is used only on Linux. It is not known to help elsewhere, and on Windows a
+      // file that LevelDB has open cannot be opened a second time.
       const isPreallocated = isSynced && process.platform === 'linux';
       const preallocation = isPreallocated ? new Preallocation(location) : null;
       const onWritten = (bytes: number): void => void (meters.raftBytes += bytes);

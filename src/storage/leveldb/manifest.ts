@@ -7,10 +7,11 @@ import { errorCode, namesIn } from '../files.js';
 import { isWellFormedTable, usedFiles } from './formats.js';
 
 /**
- * When LevelDB opens a database, it writes a new MANIFEST, names it in CURRENT, and removes the old
- * files, without a sync before the removals. After a power failure CURRENT can name the old
- * MANIFEST although its write-ahead log is gone, and LevelDB does not notice. This function
- * therefore ignores CURRENT, and uses the newest MANIFEST that LevelDB accepts as complete.
+ * When LevelDB opens a database, it writes a new MANIFEST, makes the file CURRENT point to it, and
+ * removes the old files without syncing first. After a power failure, CURRENT can therefore point
+ * to the old MANIFEST although the write-ahead log of that MANIFEST is gone, and LevelDB does not
+ * notice. This function therefore ignores CURRENT, and uses the newest MANIFEST that LevelDB
+ * accepts as complete.
  */
 export async function withNewestManifest<T>(location: string, open: () => Promise<T>): Promise<T> {
   const names = await namesIn(location);

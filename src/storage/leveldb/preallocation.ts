@@ -3,24 +3,28 @@ import { appendFile, readdir } from 'node:fs/promises';
 import { join } from 'node:path';
 import { FILLER, isWriteAheadLog } from './write-ahead-log.js';
 
-/** How much the file grows at a time. The next write waits while this is synced. */
+/**
+ * How many bytes are added to the write-ahead log at a time. The next write has to wait until they
+ * are synced.
+ */
 const PREALLOCATED_BYTES = 256 * 1024;
 /**
- * A write above this size extends the file itself, because writing filler first would cost more
- * than it saves.
+ * No space is preallocated for a write above this size, because writing the filler first would cost
+ * more time than it saves.
  */
 const MAX_SMALL_WRITE_BYTES = 16 * 1024;
-/** About what LevelDB adds to the keys and values of a small batch. */
+/** The approximate number of bytes that LevelDB adds to the keys and values of a small batch. */
 const BATCH_OVERHEAD_BYTES = 32;
 
 const STEP = Buffer.alloc(PREALLOCATED_BYTES, FILLER);
 
 /**
- * Extends the write-ahead log of a LevelDB before small writes need the space. They then overwrite
- * blocks that exist, and their sync does not wait for the journal of the file system
+ * Extends the write-ahead log of a LevelDB before small writes need the space. Those writes then
+ * overwrite existing blocks, so their sync does not have to wait for the journal of the file system
  * (docs/decisions/0028).
  *
- * It only appends, so it cannot overwrite a batch. A wrong estimate or a failure costs only speed.
+ * This class only appends to the file, so it cannot overwrite a batch. A wrong estimate or a
+ * failure costs only speed.
  */
 export class Preallocation {
   /** The estimated number of filler bytes that remain after the last write. */
@@ -46,8 +50,8 @@ export class Preallocation {
       const flag = constants.O_WRONLY | constants.O_APPEND;
       if (newest !== undefined) await appendFile(join(this.location, newest), STEP, { flag });
     } catch {
-      // The write does not need the filler. If the disk is full or failing, the write reports the
-      // error.
+      // Ignore the error, because the next write also works without filler. If the disk is full or
+      // failing, that write reports the error.
     }
   }
 }

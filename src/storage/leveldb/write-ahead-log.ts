@@ -4,8 +4,8 @@ import type { UnreadableEnd } from '../disk.js';
 /*
  * A write-ahead log of LevelDB (a file `*.log`) consists of blocks. A batch is one record, or
  * several if it crosses the end of a block. A record begins with a checksum (4 bytes,
- * little-endian), its length (2) and its type (1). The rest of a block that is too short for this
- * header is unused. A MANIFEST has the same format.
+ * little-endian), its length (2) and its type (1). If the space left in a block is too small for
+ * this header, it stays unused. A MANIFEST has the same format.
  */
 const BLOCK_BYTES = 32 * 1024;
 const LENGTH_AT = 4;
@@ -17,7 +17,7 @@ const END_OF_BATCH = 4;
 /**
  * The value of the bytes that are preallocated and not written yet. LevelDB reads them as a record
  * length that exceeds a block, and skips them. The value is neither 0 nor 0xff, because damaged
- * disks often return those.
+ * disks often return those values, and damage must not be mistaken for filler.
  */
 export const FILLER = 0xa5;
 

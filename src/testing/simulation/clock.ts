@@ -11,7 +11,10 @@ export interface ClockFault {
   readonly jitterMs: number;
 }
 
-/** The monotonic clock of one process. After a crash of the process, its sleeps never resolve. */
+/**
+ * The monotonic clock of one process. Sleeps that are pending when the process crashes never
+ * resolve.
+ */
 export class SimClock implements Clock {
   readonly #boot: number;
 

@@ -61,7 +61,7 @@ export class SimDisk implements Disk {
     return new SimDatabase(this, name, stored, this.volume);
   }
 
-  /** A simulated database has no write-ahead log. */
+  /** Always empty, because a simulated database has no write-ahead log. */
   async unreadableEnds(): Promise<never[]> {
     return [];
   }
@@ -168,7 +168,10 @@ class SimDatabase implements Database {
   /** The unfinished writes. */
   readonly #pending: { batch: Batch; resolve: () => void; reject: (failure: Error) => void }[] = [];
   readonly #idle: (() => void)[] = [];
-  /** End of the last pending write. Writes finish in the order of the calls. */
+  /**
+   * The simulated time at which the last pending write ends. Writes finish in the order of the
+   * calls.
+   */
   #lastEndMs = 0;
 
   constructor(
@@ -244,7 +247,8 @@ class SimDatabase implements Database {
 
   /**
    * Decides whether a write fails. The first failed write stays among the unsynced writes, because
-   * it may have reached the disk. Later writes fail without reaching the disk.
+   * it may have reached the disk, unless it failed for lack of space. Later writes fail without
+   * reaching the disk.
    */
   #drawFailure(batch: Batch): Error | null {
     const stored = this.stored;

@@ -1,6 +1,9 @@
 import type { SeededRandom } from './random.js';
 
-/** Faults of the network. They apply to every link, and are drawn once per seed. */
+/**
+ * Faults of the network. They apply to every link, and are chosen at random once for each
+ * simulation run.
+ */
 export interface NetworkFaults {
   /** Mean delay of a message, in milliseconds. The delay is exponentially distributed. */
   readonly meanDelayMs: number;
@@ -39,7 +42,10 @@ export class Links {
   repairs = 0;
   /** Machines that accept no incoming connections. They can still connect to others. */
   readonly closedPorts = new Set<number>();
-  /** For each of a link's two connections, the time until which it is busy sending its queue. */
+  /**
+   * Each link has two connections, one for entries and one for other messages. For each connection,
+   * this holds the time until which it is busy sending queued messages.
+   */
   readonly busyUntilMs: Float64Array;
   readonly #cut: Uint8Array;
   /** Time until which each link delivers nothing, in simulated milliseconds. */
@@ -98,8 +104,8 @@ export class Links {
   }
 
   /**
-   * Returns the delay of each copy of a message, in milliseconds: none if it is lost, two if it is
-   * duplicated.
+   * Returns the delay of each copy of a message that arrives, in milliseconds. The list is empty if
+   * the message is lost, and has two delays if it is duplicated.
    */
   fate(
     from: number,
@@ -110,8 +116,8 @@ export class Links {
   ): readonly number[] {
     const { random } = this;
     const { meanDelayMs, bytesPerMs, loss, duplication, replay, reorder } = this.faults;
-    // The number of random draws does not depend on the result, because a cut link must not change
-    // what happens to other messages.
+    // Always draw the same number of random values, even if the message is lost. Otherwise cutting
+    // one link would change the random values for all other messages.
     const isLost = random.chance(loss);
     const isDoubled = random.chance(duplication);
     const isOvertaken = random.chance(reorder);

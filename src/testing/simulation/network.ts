@@ -22,7 +22,10 @@ export interface NetworkOptions {
     onRequest(from: Machine, rpc: RpcName, args: object): void;
     onReply(from: Machine, rpc: RpcName, args: object, reply: object): void;
   };
-  /** Whether a request reaches the member on `to`. Default: it does. */
+  /**
+   * Decides whether a request reaches the member on the machine `to`. By default, every request
+   * does.
+   */
   readonly accepts?: (from: Machine, to: Machine) => boolean;
   /**
    * How long a member takes to notice that a connection is silent. Its requests on that connection
@@ -94,7 +97,10 @@ export class Network {
     );
   }
 
-  /** A connection refusal takes as long as a message to arrive, and can be lost like one. */
+  /**
+   * Simulates Transport.isDown. The refusal of a connection is treated like a message: it takes as
+   * long to arrive, and it can be lost.
+   */
   #isDown(from: Machine, boot: number, peer: MemberId): Promise<boolean> {
     const { scheduler, links, silenceMs } = this.options;
     const endpoint = this.#endpoints.get(peer);
@@ -146,7 +152,8 @@ export class Network {
     const { scheduler, links, observer, accepts } = this.options;
     const { rpc, from, boot, endpoint } = call;
     const to = endpoint.machine;
-    // The first message is sent when both ends have accepted the connection.
+    // The first request on a connection counts as sent only once both ends have accepted the
+    // connection, so it is reported to the observer later.
     const isConnected =
       !this.#incarnations.has(from) || this.#connections.has(connectionKey(from, boot, to));
     if (isConnected) observer?.onRequest(from, rpc, args);

@@ -3,8 +3,9 @@ import { asError } from '../../lib/errors.js';
 import type { SeededRandom } from './random.js';
 
 /**
- * A machine that runs one process at a time. `boot` counts the processes. Events of an earlier
- * process never happen: its sleeps, disk operations and RPCs do not complete.
+ * A machine that runs one process at a time. `boot` is the number of the current process, and grows
+ * with each start. Pending events of an earlier process are dropped, so its sleeps, disk operations
+ * and RPCs do not complete.
  */
 export class Machine {
   status: 'down' | 'up' | 'paused' = 'down';
@@ -51,7 +52,10 @@ const MAX_CALLS_PER_EVENT = 200_000;
  */
 const EVENTS_PER_TURN = 128;
 
-/** Jest and Vitest use @sinonjs/fake-timers, which marks the functions that it has replaced. */
+/**
+ * Whether fake timers have replaced process.nextTick. Jest and Vitest use @sinonjs/fake-timers,
+ * which adds the property `clock` to each function that it replaces.
+ */
 function isNextTickFake(): boolean {
   const { nextTick } = process as { nextTick: object };
   return 'clock' in nextTick;
@@ -89,7 +93,7 @@ class TurnChannel {
 export class Scheduler {
   /** Simulated milliseconds since the start. */
   nowMs = 0;
-  /** Called after an event and all its continuations, with its machine. */
+  /** Called with the machine of each event, after the event and all its continuations have run. */
   afterEvent: (machine: Machine | null) => void = () => {};
   readonly #heap = new EventHeap();
   #sequence = 0;
@@ -203,9 +207,9 @@ export class Scheduler {
           reject(asError(error));
           return;
         }
-        // The next event must run after all promise continuations of this one. A nextTick callback
-        // that is queued from a microtask does so, because it runs after all other microtasks.
-        // Waiting for a turn of the event loop works too, but takes longer.
+        // The next event must run after all promise continuations of this one. Queuing a nextTick
+        // callback from a microtask ensures that, because such a callback runs after all other
+        // microtasks. Waiting for a turn of the event loop works too, but takes longer.
         if (++events % EVENTS_PER_TURN === 0 || isNextTickFake()) turns.inNextTurn(step);
         else void Promise.resolve().then(() => process.nextTick(step));
       };
@@ -248,9 +252,9 @@ export class Scheduler {
 /** An event at a moment of simulated time. */
 export interface SimEvent {
   timeMs: number;
-  /** Random order of events at the same time. */
+  /** A random number that decides the order of events with the same time. */
   tie: number;
-  /** Order of events with equal `tie`. */
+  /** Decides the order of events with the same time and the same `tie`. */
   readonly sequence: number;
   /** The machine of the event, or null. */
   readonly machine: Machine | null;

@@ -129,13 +129,16 @@ export class Volume {
   observer: VolumeObserver | null = null;
   /** No operation completes before this simulated time. */
   stalledUntilMs = 0;
-  /** End of the last running operation, in simulated milliseconds. */
+  /** The simulated time, in milliseconds, at which the last running operation ends. */
   busyUntilMs = 0;
   /** Longest latency of an operation, apart from stalls. */
   longestMs = Infinity;
   /** The next write to any database fails. */
   failNextWrite = false;
-  /** Whether databases keep their last writes, so that they can lose them. */
+  /**
+   * Whether databases keep a record of their last synced writes, which the simulation needs in
+   * order to make the disk lose one of them.
+   */
   remembersWrites = false;
   /** Free space. */
   freeBytes = Infinity;
@@ -206,7 +209,10 @@ export function applyBatch(pairs: Pairs, batch: Batch): void {
   }
 }
 
-/** How many of `count` batches survive. Often none or all, because these cases reveal most bugs. */
+/**
+ * Chooses at random how many of `count` batches survive a crash. It often chooses none or all,
+ * because these cases reveal the most bugs.
+ */
 function prefix(count: number, random: SeededRandom): number {
   const kind = random.below(3);
   const some = random.below(count + 1);
