@@ -32,7 +32,7 @@
 # Client URLs of this member in the member list. Default: --listen-client-urls, with localhost in place of a wildcard.
 # advertise-client-urls:
 
-# Peer URLs of all members, including this one. A member with data ignores it. Default: only this member.
+# Peer URLs of all members, including this one. A member with data ignores this option. Default: only this member.
 # initial-cluster:
 
 # DNS domain whose SRV records _etcd-server._tcp and _etcd-server-ssl._tcp list the members, instead of --initial-cluster.
@@ -41,7 +41,7 @@
 # Suffix of the SRV service names, as in _etcd-server-NAME._tcp. Use it if one domain has several clusters.
 # discovery-srv-name: ''
 
-# "new" to create a cluster, "existing" to join one after `member add`. A member with data ignores it.
+# "new" to create a cluster, "existing" to join one after `member add`. A member with data ignores this option.
 # initial-cluster-state: new
 
 # Start a new cluster that has only this member and its current data. Set it for one start only. It does what `raftkv repair` does, for a member that is not running.
@@ -58,7 +58,7 @@
 
 # ---- Self-managed cluster ----
 
-# Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses that a name resolves to are used. The replicas bootstrap or join a cluster that manages its own membership. The name and the peer URLs are then derived, unless they are given. Needs --peer-secret-file or peer certificates, except on loopback.
+# Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses that a name resolves to are used. The replicas bootstrap or join a cluster that manages its own membership. The name and the peer URLs are then chosen automatically, unless they are given. Needs --peer-secret-file or peer certificates, except on loopback.
 # join: ''
 
 # Number of voting members, which must be odd. All further members are learners. A new cluster needs this many replicas. An existing cluster adopts a new value when all its members are configured with it.
@@ -87,7 +87,7 @@
 # Number of applied entries after which the log is truncated. Large entries cause an earlier truncation. Lower values need less memory.
 # snapshot-count: 10000
 
-# Number of applied entries to keep in memory for a follower that is down.
+# Number of applied entries to keep in memory so that a follower that is down can catch up without a snapshot.
 # snapshot-catchup-entries: 5000
 
 # Disable fsync. Use it only for tests, because a crash of the machine then loses acknowledged writes and votes.
@@ -184,7 +184,7 @@
 # Interpretation of --auto-compaction-retention: periodic (time) or revision (number of revisions).
 # auto-compaction-mode: periodic
 
-# History to keep: a duration (hours without a unit) or a number of revisions. 0: all. Default: 1h, or 0 in revision mode.
+# History to keep: a duration (a plain number means hours) or a number of revisions. 0: all. Default: 1h, or 0 in revision mode.
 # auto-compaction-retention:
 
 # Compare the data with the other members before serving. The member does not start when the data differs.
@@ -257,7 +257,7 @@
 # Serve the web console at /console. Users log in with their usual credentials. With "read-only", the console does not offer any changes.
 # console: on
 
-# Other origins whose web pages may send HTTP requests; "*" allows all.
+# Origins, besides the member itself, whose web pages may send HTTP requests; "*" allows all.
 # cors: ''
 
 # Host names that web browsers may use to reach this member without TLS, in addition to the names in its URLs; "*" accepts any. Prevents DNS rebinding.

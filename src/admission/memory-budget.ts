@@ -307,7 +307,7 @@ export class MemoryBudget {
       const memory = left.find(({ owner, isClosed }) => owner.user === user && !isClosed);
       if (!memory) return;
       unread.at(memory.owner.path).add(-memory.reservedBytes);
-      this.#record(memory, 'it does not read its responses');
+      this.#record(memory, 'the client does not read its responses');
       memory.evict();
     }
   }
@@ -322,7 +322,7 @@ export class MemoryBudget {
       limitBytes,
       reason,
     };
-    this.#log.warn(reason, fields, 'memory for clients is short, evicting a client');
+    this.#log.warn(reason, fields, 'the memory budget for clients is exhausted, evicting a client');
   }
 }
 

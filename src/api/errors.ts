@@ -94,8 +94,8 @@ const STATUSES: Readonly<
   MEMBER_BACKUP_EXPIRED: {
     code: Status.ABORTED,
     message:
-      'raftkv: the backup kept too much compacted history on disk; read it faster, ' +
-      'or free disk space',
+      'raftkv: the backup kept too much compacted history on disk while it was read; ' +
+      'read it faster, or free disk space',
   },
   MEMBER_DATA_UNAVAILABLE: SERVER_STOPPED,
   MEMBER_DATA_DAMAGED: SERVER_STOPPED,

@@ -147,7 +147,7 @@ async function onlyKvDatabase(disk: Disk): Promise<string> {
   throw new DamageError(
     disk.path,
     found,
-    'move the newer one away, which may be an incomplete snapshot',
+    'move the newer one away, because it may be an incomplete snapshot',
   );
 }
 
@@ -165,7 +165,7 @@ function describeLoss(log: LogRemains | string, appliedIndex: number): string | 
   if (appliedIndex < lastIndex) {
     return (
       `entry ${appliedIndex + 1} of the log is damaged or missing, ` +
-      `and the log ends with ${lastIndex}`
+      `and the log ends with entry ${lastIndex}`
     );
   }
   return log.hasLostWrites || appliedIndex > lastIndex

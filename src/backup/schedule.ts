@@ -160,7 +160,10 @@ export class ScheduledBackups {
     const [rival, ...others] = this.#rivals;
     if (rival === undefined) return '';
     const more = others.length > 0 ? ` and ${others.length} more` : '';
-    return `its backups compete with ${rival.name}${more}; move the obsolete ones away`;
+    return (
+      `its backups compete with ${rival.name}${more}; ` +
+      'move the obsolete files away, so that a restore cannot choose them'
+    );
   }
 
   get #timelineId(): bigint {

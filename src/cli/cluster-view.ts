@@ -59,7 +59,7 @@ export async function viewCluster(globals: Globals) {
     throw new Failure(
       ExitCode.unhealthy,
       `member ${formatId(first.memberId)} answers without a leader, and the cluster at ` +
-        `${withLeader.endpoint} does not list it; it was removed, or is a copy, ` +
+        `${withLeader.endpoint} does not list it; that member was removed, or is a copy, ` +
         'so stop it or use another endpoint',
     );
   }
@@ -179,7 +179,7 @@ async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promi
     throw new Failure(
       ExitCode.unhealthy,
       `cluster cannot commit; ${notStoring(names)}. ` +
-        `A login is a write, so there are no details; ${remedyFor('STALLED')}`,
+        `No details are available, because logging in needs a write; ${remedyFor('STALLED')}`,
     );
   }
   if (!isLeaderless) return;
@@ -187,7 +187,7 @@ async function throwIfLoginLacksQuorum(globals: Globals, thrown: unknown): Promi
   throw new Failure(
     ExitCode.unhealthy,
     `cluster without a leader${missing}. ` +
-      `A login needs a leader, so there are no details; ${remedyFor('NO_MAJORITY')}`,
+      `No details are available, because logging in needs a leader; ${remedyFor('NO_MAJORITY')}`,
   );
 }
 

@@ -178,7 +178,7 @@ function checkRestoreSource({ restoreFrom }: ServerConfig): Finding[] {
   if (restoreFrom === null || parseS3Url(restoreFrom) !== null) return [];
   if (restoreFrom === NO_RESTORE || fs.existsSync(restoreFrom)) return [];
   const advice =
-    'members without data wait until one of them has it: put the backup there, ' +
+    'members without data wait until one of them has this path: put the backup there, ' +
     'or create the folder if the cluster is new';
   return [warning('restore-from', `${resolve(restoreFrom)} does not exist`, advice)];
 }

@@ -27,7 +27,7 @@ export const globalFlags = {
   cert: value('client certificate (PEM file)'),
   key: value('private key of --cert (PEM file)'),
   'insecure-transport': {
-    ...toggle('false: use TLS for endpoints without a scheme'),
+    ...toggle('if false, use TLS for endpoints without a scheme'),
     default: true,
   },
   'insecure-skip-tls-verify': toggle('do not verify server certificates'),
@@ -40,7 +40,7 @@ export const globalFlags = {
   },
   'discovery-srv-name': value('suffix of the SRV service names'),
   'insecure-discovery': {
-    ...toggle('false: ignore discovered endpoints without TLS'),
+    ...toggle('if false, ignore discovered endpoints without TLS'),
     default: true,
   },
 } satisfies Flags;

@@ -139,7 +139,7 @@ function unknownFlag(word: string, { flags, server }: Syntax): ConfigError {
   const known = [...Object.keys(flags), ...(server?.FLAGS ?? [])];
   const mayBeArgument = server === undefined && !word.startsWith('--');
   const advice = mayBeArgument
-    ? '; put a key or value that begins with "-" after "--"'
+    ? '; if a key or value begins with "-", put it after "--"'
     : didYouMean(nameIn(word), known, '--') || '; see --help';
   return new ConfigError(`unknown flag: ${word.replace(/=.*/s, '')}${advice}`);
 }

@@ -58,7 +58,9 @@ export const authToken: Kind<AuthTokenPlan> = {
       values.set(key, value);
     }
     if (kind === 'simple' || kind === '') return { kind: 'simple' };
-    if (kind !== 'jwt') throw invalid(`expected simple, or jwt with its options, found "${kind}"`);
+    if (kind !== 'jwt') {
+      throw invalid(`expected "simple", or "jwt" with its options, found "${kind}"`);
+    }
     const method = values.get('sign-method');
     if (!method) throw invalid('jwt needs sign-method=NAME, such as RS256');
     const signMethod = SIGN_METHOD.parse(method, `${option}: sign-method`);

@@ -49,7 +49,8 @@ function parse(text: string, shown: string): Secrets {
   }
   if (third !== undefined) {
     throw new ConfigError(
-      `${shown} has ${secrets.length} secrets, expected one, or two while it is being replaced`,
+      `${shown} has ${secrets.length} secrets, expected one, ` +
+        'or two while the secret is being rotated',
     );
   }
   const short = secrets.find((secret) => Buffer.byteLength(secret) < MIN_CHARACTERS);

@@ -196,7 +196,7 @@ export function checkWalDir(dataDir: string, walDir: string | null, names = FLAG
   if (walDir === null) return;
   const path = relative(dataDir, walDir);
   if (path !== '' && !RESERVED.test(path)) return;
-  const problem = path === '' ? 'is the same as' : 'is reserved by the data in';
+  const problem = path === '' ? 'is the same as' : 'is a path reserved for the files of';
   throw new ConfigError(
     `${names.walDir} ${walDir} ${problem} ${names.dataDir} ${dataDir}; ` + 'use another directory',
   );
@@ -223,7 +223,7 @@ function checkPorts(values: OptionValues, names: OptionNames): void {
     if (other === undefined) continue;
     throw new ConfigError(
       `${names[key]} ${at.url} and ${names[other.key]} ${other.at.url} use the same port; ` +
-        'give each its own',
+        'give each its own port',
     );
   }
 }

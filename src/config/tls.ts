@@ -124,7 +124,8 @@ function planPort(port: Port, values: OptionValues, names: OptionNames) {
     }
     if (secure && isAuto && requiresClientCertificate) {
       throw new ConfigError(
-        `${names[port.auto]} cannot verify certificates, but ${names[port.auth]} requires it; ` +
+        `${names[port.auto]} cannot verify certificates, ` +
+          `but ${names[port.auth]} requires verification; ` +
           `use ${pair} instead`,
       );
     }
@@ -198,7 +199,8 @@ function* copyWarnings({ clientTls, peerTls }: TlsOptions): Iterable<string> {
     for (const file of [cert, clientCert, ca]) {
       if (!file || !isCredential(file.path)) continue;
       yield (
-        `${file.option} ${file.path} is a copy made by systemd, so a renewal needs a restart; ` +
+        `${file.option} ${file.path} is a copy made by systemd, ` +
+        'so a renewal needs a restart; to avoid that, ' +
         "let the member's user read the original and its directory"
       );
     }

@@ -305,7 +305,8 @@ export class EmbeddedNode extends EventEmitter<NodeEvents> implements AsyncDispo
     const { whyNoLeader, status } = this.#link.state;
     const why =
       whyNoLeader === null
-        ? `it has applied ${status.appliedIndex} entries of at least ${status.commitIndex}`
+        ? `the member has applied only ${status.appliedIndex} of at least ` +
+          `${status.commitIndex} committed entries`
         : `no leader, ${whyNoLeader}`;
     return new NodeError('NODE_NOT_READY', `not ready within ${timeoutMs} ms: ${why}`);
   }

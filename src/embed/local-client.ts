@@ -85,7 +85,8 @@ export async function findTemporaryMember(): Promise<string> {
   if (running.length === 1) return running[0] as string;
   throw new ConfigError(
     running.length === 0
-      ? `no member runs in ${parent}; use the user and TMPDIR of the application, ` +
+      ? `no member runs in ${parent}; ` +
+          'run this command with the user and TMPDIR of the application, ' +
           'or add --data-dir if it has a dataDir'
       : `several members run; select one with --data-dir: ${running.join(', ')}`,
   );

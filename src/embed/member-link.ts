@@ -165,7 +165,7 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     const intervals = ++this.#silentIntervals;
     if (intervals < SILENT_INTERVALS) return;
     if (this.#isStarting) {
-      const reason = `process ${pid} is starting the member; its log says why it waits`;
+      const reason = `process ${pid} is starting the member; its log says what it is waiting for`;
       return this.#log.warn('start', { dataDir, reason }, WAITING);
     }
     const who = pid ? `process ${pid}, which runs the member,` : 'the process that runs the member';
@@ -173,8 +173,8 @@ export class MemberLink extends EventEmitter<LinkEvents> implements Link {
     this.#log.warn('silent', { dataDir, reason }, WAITING);
     this.#setUnavailable(reason);
     if (this.#state !== null || isOwn || intervals * STATE_INTERVAL_MS < MAX_UNREACHABLE_MS) return;
-    const message = `no member in ${dataDir} within ${MAX_UNREACHABLE_MS} ms: ${reason}`;
-    this.#fail(new NodeError('NODE_NOT_READY', message));
+    const message = `could not reach the member in ${dataDir} within ${MAX_UNREACHABLE_MS} ms`;
+    this.#fail(new NodeError('NODE_NOT_READY', `${message}: ${reason}`));
   }
 
   #startThread(): MemberThread {

@@ -141,7 +141,7 @@ export function nodeConfig(options: SharedNodeOptions): LoadedConfig {
     return replicaConfig(cluster, { ...urls, ...others, name, initialCluster });
   }
   if (others.dataDir === undefined) {
-    throw new ConfigError('dataDir is required, except with the option cluster');
+    throw new ConfigError('dataDir is required, unless the option cluster is set');
   }
   const advertised = advertisePeerUrls ?? [initialCluster?.[name ?? ''] ?? LONE_PEER_URL];
   const isAlone = initialCluster === undefined || Object.keys(initialCluster).length === 1;

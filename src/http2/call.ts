@@ -124,7 +124,10 @@ export abstract class Call implements CallContext, SendingCall {
     } else if (!isLast) {
       this.budget.hold(reader.heldBytes + this.waitingBytes);
     } else if (reader.isOpen) {
-      this.failWith({ code: Status.INTERNAL, message: 'the request ends within a message' });
+      this.failWith({
+        code: Status.INTERNAL,
+        message: 'the request ends in the middle of a message',
+      });
     } else {
       this.onRequestEnd();
     }
@@ -160,7 +163,7 @@ export abstract class Call implements CallContext, SendingCall {
       throw new StreamError(
         this.id,
         ErrorCode.PROTOCOL_ERROR,
-        'the length differs from content-length',
+        'the length of the body differs from content-length',
       );
     }
   }

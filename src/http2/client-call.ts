@@ -55,7 +55,7 @@ export class ClientCall implements SendingCall {
         if (length <= maxMessageBytes) return true;
         this.end({
           code: Status.RESOURCE_EXHAUSTED,
-          message: `a reply of ${length} bytes, at most ${maxMessageBytes}`,
+          message: `a reply of ${length} bytes exceeds the limit of ${maxMessageBytes} bytes`,
         });
         return false;
       },

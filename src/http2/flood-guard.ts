@@ -18,7 +18,10 @@ export class FloodGuard {
     this.#left = Math.min(BURST, this.#left + ((now - this.#at) / 1000) * PER_SECOND) - cost;
     this.#at = now;
     if (this.#left < 0) {
-      throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'too many frames without effect');
+      throw new ConnectionError(
+        ErrorCode.ENHANCE_YOUR_CALM,
+        'received too many frames that have no effect',
+      );
     }
   }
 }

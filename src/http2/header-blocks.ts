@@ -71,7 +71,7 @@ export class HeaderBlocks<H extends Head> {
   append(bytes: Buffer, start: number, end: number): void {
     this.#fragments.append(bytes.subarray(start, end));
     if (this.#fragments.length <= MAX_BLOCK_BYTES) return;
-    throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'a header block that does not end');
+    throw new ConnectionError(ErrorCode.ENHANCE_YOUR_CALM, 'a header block exceeds the size limit');
   }
 
   /** Ends the incomplete block and returns it. */

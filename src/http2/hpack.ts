@@ -60,8 +60,10 @@ export class HpackDecoder {
   #readTableSizes(): void {
     for (let count = 0; this.#at < this.#end && (this.#peek() & 0xe0) === 0x20; count++) {
       const bytes = this.#integer(5);
-      if (bytes > DEFAULT_TABLE_BYTES) throw malformed(`a table of ${bytes} bytes`);
-      if (count === 2) throw malformed('a third size of the table');
+      if (bytes > DEFAULT_TABLE_BYTES) {
+        throw malformed(`a table size of ${bytes} bytes exceeds the limit`);
+      }
+      if (count === 2) throw malformed('more than two table size updates');
       this.#table.limit(bytes);
       this.generation++;
     }
@@ -71,7 +73,7 @@ export class HpackDecoder {
   #field(): HeaderField {
     const first = this.#peek();
     if ((first & 0x80) !== 0) return this.#entry(this.#integer(7));
-    if ((first & 0xe0) === 0x20) throw malformed('a size of the table after a field');
+    if ((first & 0xe0) === 0x20) throw malformed('a table size update follows a header field');
     const isIndexed = (first & 0x40) !== 0;
     const nameIndex = this.#integer(isIndexed ? 6 : 4);
     const name = nameIndex > 0 ? this.#entry(nameIndex).name : this.#string();
@@ -95,11 +97,11 @@ export class HpackDecoder {
     const length = this.#integer(7);
     const start = this.#at;
     const end = start + length;
-    if (end > this.#end) throw malformed('a string goes beyond the block');
+    if (end > this.#end) throw malformed('a string extends beyond the end of the block');
     this.#at = end;
     if (!isHuffman) return this.#block.toString('latin1', start, end);
     const decoded = decodeHuffman(this.#block.subarray(start, end));
-    if (!decoded) throw malformed("a string that is not in Huffman's code");
+    if (!decoded) throw malformed('a string has an invalid Huffman encoding');
     return decoded.toString('latin1');
   }
 
@@ -112,7 +114,7 @@ export class HpackDecoder {
       value += (byte & 0x7f) << (7 * i);
       if ((byte & 0x80) === 0) return value;
     }
-    throw malformed('an integer of more than 28 bits');
+    throw malformed('an integer has more than 28 bits');
   }
 
   #peek(): number {

@@ -297,7 +297,8 @@ export class FrameReader {
     let at = this.#prefaceBytes === this.#preface.length ? 0 : this.#readPreface(chunk);
     at = this.#complete(chunk, at);
     for (let checkAt = BYTES_PER_CHECK; at < chunk.length && !this.#isPaused;) {
-      const size = chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : frameSize(chunk, at);
+      const size =
+        chunk.length - at < FRAME_HEADER_BYTES ? FRAME_HEADER_BYTES : frameSize(chunk, at);
       if (at + size > chunk.length) {
         this.#keep(chunk, at, size);
         return chunk.length;
@@ -322,7 +323,7 @@ export class FrameReader {
     if (preface.compare(chunk, 0, size, this.#prefaceBytes, this.#prefaceBytes + size) !== 0) {
       throw new ConnectionError(
         ErrorCode.PROTOCOL_ERROR,
-        'the connection does not begin as HTTP/2 does',
+        'the connection does not begin with the HTTP/2 preface',
       );
     }
     this.#prefaceBytes += size;

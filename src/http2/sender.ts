@@ -134,7 +134,10 @@ export class Sender {
   onConnectionWindow(more: number): void {
     this.#window += more;
     if (this.#window > MAX_WINDOW) {
-      throw new ConnectionError(ErrorCode.FLOW_CONTROL_ERROR, 'the window is too large');
+      throw new ConnectionError(
+        ErrorCode.FLOW_CONTROL_ERROR,
+        'the flow-control window is too large',
+      );
     }
     this.pump();
   }
@@ -142,7 +145,11 @@ export class Sender {
   onStreamWindow(call: SendingCall, more: number): void {
     const { outgoing } = call;
     if (outgoing.window + more > MAX_WINDOW) {
-      throw new StreamError(call.id, ErrorCode.FLOW_CONTROL_ERROR, 'the window is too large');
+      throw new StreamError(
+        call.id,
+        ErrorCode.FLOW_CONTROL_ERROR,
+        'the flow-control window is too large',
+      );
     }
     outgoing.window += more;
     if (outgoing.bytes > 0) this.#pump(call, Infinity);
@@ -163,7 +170,7 @@ export class Sender {
       if (outgoing.window > MAX_WINDOW) {
         throw new ConnectionError(
           ErrorCode.FLOW_CONTROL_ERROR,
-          'the setting makes a window too large',
+          'the setting makes a flow-control window too large',
         );
       }
     }

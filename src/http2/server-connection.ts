@@ -464,7 +464,10 @@ export class ServerConnection implements Connection, FrameListener<RequestHead>,
       throw new ConnectionError(ErrorCode.STREAM_CLOSED, `stream ${streamId} is closed`);
     }
     if (streamId % 2 === 0) {
-      throw new ConnectionError(ErrorCode.PROTOCOL_ERROR, 'a client opens an even stream');
+      throw new ConnectionError(
+        ErrorCode.PROTOCOL_ERROR,
+        'the client opened a stream with an even ID',
+      );
     }
     this.#lastId = streamId;
     if (this.#isDraining || this.#calls.size >= this.server.maxConcurrentStreams) {

@@ -110,9 +110,9 @@ export class UnaryCall extends Call implements UnaryContext {
 const NOTHING = Buffer.alloc(0);
 const NO_REQUEST: CallStatus = {
   code: Status.UNIMPLEMENTED,
-  message: 'a call of this method needs one request',
+  message: 'this method needs one request message, but received none',
 };
 const SECOND_REQUEST: CallStatus = {
   code: Status.UNIMPLEMENTED,
-  message: 'a call of this method has one request',
+  message: 'this method accepts only one request message, but received a second',
 };

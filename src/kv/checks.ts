@@ -97,7 +97,7 @@ export function checkEncodedTxn(encoded: Uint8Array, maxOps: number): void {
         const tag = reader.tag('TxnRequest');
         const isOperation = tag === SUCCESS || tag === FAILURE;
         if ((isOperation || tag === COMPARE) && ++count > limit) {
-          const text = `the transaction has more than ${limit} operations with its nested ones`;
+          const text = `the transaction has more than ${limit} operations, including nested ones`;
           throw new KvError('KV_TOO_MANY_OPERATIONS', text);
         }
         if (isOperation) reader.message(operation);

@@ -55,7 +55,7 @@ export class HashRead {
    * it must be called again. The call that returns the result also closes the read.
    */
   step(maxChanges: number, slice?: Slice): KeySpaceHash | null {
-    if (!this.#isOpen) throw new Error('the hash is complete or closed');
+    if (!this.#isOpen) throw new Error('the hash computation is already complete or closed');
     const budget = new StepBudget(0);
     budget.renew(maxChanges, slice);
     let isDone = true;

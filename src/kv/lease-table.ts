@@ -240,7 +240,7 @@ export class LeaseTable {
     if (id === NO_LEASE) return this.detach(key);
     const lease = this.#leases.get(id);
     if (lease === undefined) {
-      throw new Error(`lease ${id} does not exist, which should have been checked`);
+      throw new Error(`lease ${id} does not exist; the caller should have checked that`);
     }
     this.#reattach(key, lease);
   }

@@ -72,7 +72,7 @@ export class PinnedRead implements SteppedRange {
   }
 
   step(maxKeys: number, slice?: Slice): KvResult | null {
-    if (this.#pinned === null) throw new Error('the range is complete or closed');
+    if (this.#pinned === null) throw new Error('the range read is already complete or closed');
     this.budget.renew(READS_PER_KEY * maxKeys, slice, READ_STEP_BYTES);
     const { done, value } = this.steps.next();
     if (done !== true) return null;

@@ -234,7 +234,7 @@ export class KvStateMachine {
    */
   bootstrapMembers(records: readonly MemberRecord[]): void {
     if (this.#appliedIndex > 0 || this.#members.size > 0) {
-      throw new Error('members are set once, before the first command');
+      throw new Error('the initial members can be set only once, before the first command');
     }
     for (const record of records) this.#members.set(record);
   }

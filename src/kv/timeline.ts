@@ -150,7 +150,8 @@ export function raisedRevision(known: number, nowMs: number, logger: Logger): nu
   if (revision > known) return revision;
   logger.warn(
     { revision: known, nowMs },
-    'the clock is behind the revision, so fencing tokens may repeat',
+    'the system clock is too far behind to derive a new revision above the known one; ' +
+      'raising the revision by a fixed amount instead, so fencing tokens may repeat',
   );
   return known + FALLBACK_RAISE;
 }

@@ -307,6 +307,7 @@ export function* withinByteLimit<T>(steps: Steps<T>, budget: StepBudget): Steps<
 
 function tooCostly(cost: string, limit: number): KvError {
   const text =
-    `the transaction would ${cost}, at most ${limit} are allowed: ` + 'split it into smaller ones';
+    `the transaction would ${cost}, but at most ${limit} are allowed: ` +
+    'split it into smaller ones';
   return new KvError('KV_TXN_TOO_COSTLY', text);
 }

@@ -138,7 +138,7 @@ function obstacleToBootstrap(
     );
   }
   if (gaps.length > 0) {
-    return `${gaps.join('; ')}; a new cluster needs an answer from every address in discovery`;
+    return `${gaps.join('; ')}; a new cluster needs an answer from every discovered address`;
   }
   if (!policy.allowsBootstrap) {
     return 'no discovered replica has a cluster, and bootstrap is not allowed';
@@ -202,7 +202,7 @@ function bootstrap(
   if (dissenters.length > 0) {
     return waitFor(
       `${dissenters.map(primaryUrl).sort().join(', ')} must agree to bootstrap a cluster with ` +
-        `${proposal.join(', ')}; see the log there`,
+        `${proposal.join(', ')}; see their logs`,
     );
   }
   if (bootstrapper) {

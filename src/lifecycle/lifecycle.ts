@@ -294,7 +294,7 @@ export class Lifecycle<Served> {
       await waiting.report(decision.reason);
       await clock.sleep(backoffMs(SURVEY_BACKOFF, retries), signal);
     }
-    const text = 'the data of this member are damaged, and the others have a leader';
+    const text = 'the data of this member are damaged, and the other members have a leader';
     const reason = error instanceof MemberError ? error : new MemberError('MEMBER_DATA_LOST', text);
     return { name: 'emptying', reason, isKept: true };
   }
@@ -302,7 +302,7 @@ export class Lifecycle<Served> {
   async #empty(reason: MemberError, isKept: boolean): Promise<State> {
     const { logger, folders, wallClock } = this.ports;
     const fields = { code: reason.code, reason: reason.message };
-    logger.warn(fields, 'this member has ended, joining again as a new one');
+    logger.warn(fields, 'this member cannot continue, joining again as a new one');
     await (isKept ? setDataAside(folders, wallClock()) : folders.discard());
     return { name: 'opening', repair: null };
   }

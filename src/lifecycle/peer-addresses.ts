@@ -89,7 +89,7 @@ export class PeerAddresses {
     if (missing.length > 0) {
       // The old address stays in the member list for now, so that the member still treats its peers
       // as unconfirmed after a restart.
-      const text = 'this member has a new address, and --join does not show all of its peers';
+      const text = 'this member has a new address, and cannot find all of its peers through --join';
       return log.warn('moved', { missing }, text);
     }
     if (!this.hasMoved || member.consensus.leaderId === null) return;

@@ -115,8 +115,9 @@ function findClusterOfAdded(
   return new MemberError(
     'MEMBER_CANNOT_JOIN',
     `--initial-cluster has more members than cluster ${ownId} of this data ` +
-      `directory, and they have bootstrapped a second cluster at ${second.url}. Stop them, ` +
-      'empty their data directories, start this member, and add them with `raftkv member add`',
+      'directory, and the extra members have bootstrapped a second cluster ' +
+      `at ${second.url}. Stop them, empty their data directories, start this member, ` +
+      'and add them with `raftkv member add`',
   );
 }
 
@@ -154,7 +155,10 @@ function restore(own: Replica, { answers }: Survey, { members, memberId }: Boots
   );
   if (silent.length > 0) {
     const urls = silent.map(primaryUrl).join(', ');
-    return wait(`no answer from ${urls}; all members must answer that they have no data`);
+    return wait(
+      `no answer from ${urls}; ` +
+        'a new cluster starts only after all members answer that they have no data',
+    );
   }
   const beginning = chooseBeginning([own, ...answers].map(toCandidate));
   if (beginning.kind === 'empty') return null;

@@ -32,8 +32,8 @@ export class SurveyReport {
       log.error(
         'other cluster',
         { url: otherLeader.url, clusterId: formatId(member.clusterId) },
-        'the cluster of this member has no majority, and a replica belongs to another one. ' +
-          'To join that one, restart this member with an empty data directory',
+        'the cluster of this member has no majority, and a replica belongs to another cluster. ' +
+          'To join that cluster, restart this member with an empty data directory',
       );
     }
     member.repair.removalKnownBy = removalKnownBy;
@@ -57,7 +57,11 @@ export class SurveyReport {
     this.isCalm = !this.#hadGaps && lacking.length === undiscovered.length;
     if (lacking.length > 0) {
       const fields = { members: lacking.map(formatId) };
-      log.warn('undiscovered', fields, '--join does not show all members; add them to it');
+      log.warn(
+        'undiscovered',
+        fields,
+        'some members cannot be found through --join; add their addresses to it',
+      );
     }
     if (!member.isLeader) return;
     member.reporter.secondClusterUrl = secondCluster?.url ?? '';

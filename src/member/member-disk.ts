@@ -144,7 +144,7 @@ async function checkPosition(store: KvStore, { index, term }: SnapshotMarker): P
   const { appliedIndex, appliedTerm } = await loadState(store);
   if (appliedIndex === index && appliedTerm === term) return;
   const found = `the snapshot ends with entry ${appliedIndex} of term ${appliedTerm}`;
-  throw new SnapshotStreamError(`${found}, its marker names entry ${index} of term ${term}`);
+  throw new SnapshotStreamError(`${found}, but its marker names entry ${index} of term ${term}`);
 }
 
 export function isDamage(error: unknown): error is DamageError | DamagedStoreError {
@@ -267,7 +267,7 @@ export class KeySpace {
     if (this.kv.appliedIndex > lastIndex) {
       const found =
         `the key space holds entries through ${this.kv.appliedIndex}, ` +
-        `but the log ends with ${lastIndex}`;
+        `but the log ends with entry ${lastIndex}`;
       throw new DamageError(path, `${found}: the log has lost saved entries`);
     }
     await this.disk.remove(this.#otherDatabase);
@@ -428,9 +428,9 @@ export class KeySpace {
         this.logger.error({ err }, 'failed to record the damage in the data directory'),
       );
     const text =
-      'the key space is damaged; start the member again. It repairs the key space if all records ' +
-      'are intact, and otherwise gets a copy from the leader. ' +
-      'A single member then needs a backup: ' +
+      'the key space is damaged; start the member again. At the start, it repairs the key space ' +
+      'if all records are intact, and otherwise gets a copy from the leader. ' +
+      'A single-member cluster needs a backup in that case: ' +
       'see docs/how-to/runbooks.md, "Damaged data"';
     const error = new MemberError('MEMBER_DATA_DAMAGED', text, { cause });
     this.onDamage(error);

@@ -123,10 +123,11 @@ export class Repair {
     // That peer refuses the connections of this member, so it is not among the survivors.
     if (this.removalKnownBy !== undefined) {
       const peer = this.#formatName(this.removalKnownBy);
-      return { refusal: `${peer} knows that ${name} was removed; repair there, or stop ${peer}` };
+      const advice = `repair the cluster there, or stop ${peer}`;
+      return { refusal: `${peer} knows that ${name} was removed; ${advice}` };
     }
     if (rival !== undefined) {
-      const advice = 'if that fails, try again at one member only';
+      const advice = 'if that repair fails, try again at one member only';
       return { refusal: `a repair has also begun at ${this.#formatName(rival)}; ${advice}` };
     }
     if (hasQuorum(configuration, (voter) => voter === memberId || survivors.has(voter))) {

@@ -179,7 +179,7 @@ function consensusMetrics({ status, consensus, meters }: Member): Metrics {
       sentSnapshots.failed,
     ),
     raftkv_raft_state: gauge(
-      'The Raft role of this member: 1 for the current one.',
+      'The Raft role of this member: 1 for its current role, and 0 for the others.',
       ROLES.map((state) => [{ state }, role === state]),
     ),
     raftkv_raft_term: gauge('The current Raft term.', term),
@@ -227,11 +227,12 @@ function requestMetrics({ admission, meters }: Member): Metrics {
       admission.refusedCount,
     ),
     raftkv_shed_caller: gauge(
-      'The address of the client whose request was last refused because of overload, for 30 s.',
+      'The address of the client whose request was last refused because of overload. ' +
+        'Reported for 30 s after the refusal.',
       shedCaller ? [[{ host: shedCaller.host }, 1]] : [],
     ),
     etcd_server_slow_read_indexes_total: counter(
-      'Read indexes that took more than 500 ms.',
+      'Read index requests that took more than 500 ms.',
       readIndexes.slow,
     ),
     etcd_server_read_indexes_failed_total: counter(
@@ -239,7 +240,8 @@ function requestMetrics({ admission, meters }: Member): Metrics {
       readIndexes.failed,
     ),
     etcd_server_request_duration_seconds: histogram(
-      'Duration of requests. A request fails if it is not executed or its outcome is unknown.',
+      'Duration of requests. ' +
+        'A request counts as failed if it is not executed or its outcome is unknown.',
       byOutcome(requests, (type) => ({ type })),
     ),
     etcd_server_apply_duration_seconds: histogram(
@@ -279,7 +281,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
       compactRevision,
     ),
     etcd_debugging_mvcc_db_compaction_keys_total: counter(
-      'Compacted changes that were removed.',
+      'Old versions of keys that compactions have removed.',
       counts.compacted,
     ),
     etcd_debugging_mvcc_db_compaction_total_duration_milliseconds: histogram(
@@ -295,7 +297,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
     etcd_debugging_store_expires_total: counter('Always 0, because there is no v2 store.', 0),
     etcd_debugging_mvcc_watcher_total: gauge('Open watches.', watches.size),
     etcd_debugging_mvcc_slow_watcher_total: gauge(
-      'Watches whose clients do not read.',
+      'Watches whose clients do not read their events.',
       watches.slowCount,
     ),
     etcd_debugging_mvcc_events_total: counter('Events sent to watches.', watches.sentEvents),
@@ -303,7 +305,7 @@ function keySpaceMetrics({ kv, meters, maintenance }: Member): Metrics {
     etcd_debugging_lease_granted_total: counter('Leases granted.', leases.granted),
     etcd_debugging_lease_revoked_total: counter('Leases revoked or expired.', leases.removed),
     etcd_debugging_lease_renewed_total: counter(
-      'Renewals handled as the leader.',
+      'Lease renewals that this member handled as the leader.',
       meters.leases.renewed,
     ),
     etcd_debugging_server_lease_expired_total: counter(

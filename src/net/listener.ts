@@ -128,6 +128,9 @@ function requireSocketPath(path: string, url: string): void {
     throw new ListenError(url, 'Node.js has no Unix sockets on Windows; use http://127.0.0.1:PORT');
   }
   if (Buffer.byteLength(path) > MAX_PATH_BYTES) {
-    throw new ListenError(url, `a socket path may have ${MAX_PATH_BYTES} bytes; use a shorter one`);
+    throw new ListenError(
+      url,
+      `a socket path may have at most ${MAX_PATH_BYTES} bytes; use a shorter one`,
+    );
   }
 }

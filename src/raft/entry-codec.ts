@@ -171,7 +171,9 @@ function decodeEntry(record: Buffer, offset: number): LogEntry {
   const lists = decodeLists(record.subarray(RECORD_HEADER_BYTES), kind === CHANGE ? 2 : 3, offset);
   const [voters = [], learners = [], outgoingVoters] = lists;
   if (outgoingVoters?.length === 0) {
-    throw new CorruptRecordError(`record at byte ${offset} is joint, but has no outgoing voters`);
+    throw new CorruptRecordError(
+      `record at byte ${offset} has a joint configuration, but no outgoing voters`,
+    );
   }
   const configuration = { voters, learners, ...(outgoingVoters && { outgoingVoters }) };
   return new EncodedEntry(index, term, configuration, record);
@@ -199,7 +201,7 @@ function recordAt(bytes: Buffer, offset: number): Buffer {
       : RECORD_HEADER_BYTES + bytes.readUInt32BE(offset);
   if (available < needed) {
     throw new CorruptRecordError(
-      `record at byte ${offset} needs ${needed} bytes, ${available} are left`,
+      `record at byte ${offset} needs ${needed} bytes, but only ${available} are left`,
     );
   }
   const record = bytes.subarray(offset, offset + needed);

@@ -173,7 +173,7 @@ export class RaftLog {
   truncateFrom(index: LogIndex): void {
     if (index <= this.#marker.index) {
       throw new InvariantError(
-        `log cannot be cut at ${index}, it begins after ${this.#marker.index}`,
+        `log cannot be cut at ${index}, because it begins after ${this.#marker.index}`,
       );
     }
     this.#entries.length = index - this.firstIndex;
@@ -219,7 +219,8 @@ export class RaftLog {
   compact(marker: SnapshotMarker): void {
     if (this.termAt(marker.index) !== marker.term) {
       throw new InvariantError(
-        `log has term ${this.termAt(marker.index)} at ${marker.index}, marker says ${marker.term}`,
+        `log has term ${this.termAt(marker.index)} at ${marker.index}, ` +
+          `but the snapshot marker says ${marker.term}`,
       );
     }
     this.#entries.splice(0, marker.index - this.#marker.index);
@@ -250,7 +251,8 @@ export class RaftLog {
     const end = this.#ends[index - this.#marker.index];
     if (end === undefined) {
       throw new InvariantError(
-        `log begins after ${this.#marker.index} and ends at ${this.lastIndex}, not at ${index}`,
+        `index ${index} is outside the log, ` +
+          `which begins after ${this.#marker.index} and ends at ${this.lastIndex}`,
       );
     }
     return end;

@@ -153,5 +153,5 @@ export const MAX_TERM_LEAP = 2 ** 32;
  */
 export function checkTerm(term: Term, ownTerm: Term): void {
   if (term - ownTerm <= MAX_TERM_LEAP) return;
-  throw new MalformedMessageError(`term ${term} is impossible after term ${ownTerm}`);
+  throw new MalformedMessageError(`term ${term} is implausibly far ahead of term ${ownTerm}`);
 }

@@ -187,7 +187,7 @@ export class Raft {
       this.lastApplied >= this.log.marker.index && this.lastApplied <= this.log.lastIndex,
       () =>
         `state machine has applied ${this.lastApplied}, ` +
-        `log holds ${this.log.firstIndex} to ${this.log.lastIndex}`,
+        `but the log holds ${this.log.firstIndex} to ${this.log.lastIndex}`,
     );
   }
 
@@ -308,7 +308,7 @@ export class Raft {
   becomeLeader(): void {
     this.check(
       this.role === 'candidate',
-      () => `only a candidate becomes leader, this member is ${this.role}`,
+      () => `only a candidate can become leader, but this member is ${this.role}`,
     );
     this.role = 'leader';
     this.leaderId = this.id;

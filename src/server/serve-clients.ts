@@ -84,10 +84,12 @@ async function initialRoot({ rootPassword, config, logger }: Startup, member: Me
   if (await createInitialRoot({ member, hashPassword, clock: new SystemClock(), logger })) return;
   member.leave(
     new ConfigError(
-      '--initial-root-password-file is set, but authentication is disabled in data whose users ' +
-        'or roles were changed, so this member would serve every client; start the members ' +
-        'without the option where no client can reach them, add the user root, and run ' +
-        '`raftkv auth enable`; see docs/how-to/users.md, "From the first start"',
+      '--initial-root-password-file is set, but authentication is disabled. The option cannot ' +
+        'enable it, because users or roles have already been changed in this cluster. ' +
+        'This member stops, so that it does not serve clients without authentication. To enable ' +
+        'authentication, start the members without the option where no client can reach them, ' +
+        'add the user root if it is missing, and run `raftkv auth enable`; ' +
+        'see docs/how-to/users.md, "From the first start"',
     ),
   );
   return new Promise<void>(() => undefined);

@@ -16,6 +16,7 @@ import { connectionLimits, httpAccess } from './listeners.js';
 const FIRST_REPORT_MS = 2_000;
 const REPORT_INTERVAL_MS = 10_000;
 const STARTING = 'the member is starting';
+const CANNOT_ADMIT = 'the replica that was asked is itself still waiting to join a cluster';
 
 /**
  * The ports of a process that is not a member yet, and the reason why it waits. The client ports do
@@ -63,7 +64,7 @@ export class Waiting implements WaitingPorts {
       listenUrls: toUrls(config.listenPeerUrls),
       tls: peerTls?.server ?? null,
       maxConnections: connectionLimits().peers,
-      join: { describe, admit: () => Promise.reject(new Error('it is not a member yet')) },
+      join: { describe, admit: () => Promise.reject(new Error(CANNOT_ADMIT)) },
     });
   }
 

@@ -71,7 +71,7 @@ async function readAnyMarker(disk: MarkerDisk): Promise<MemberMarker | null> {
   if (format < FORMAT) throw earlierFormat(disk.path);
   throw new NewerFormatError(
     `data directory ${disk.path} has format ${format}, but raftkv ${VERSION} reads format ` +
-      `${FORMAT} and has changed nothing; start the later version that wrote it, ` +
+      `${FORMAT}. Nothing was changed; start the later version that wrote the directory, ` +
       'or restore a backup',
   );
 }

@@ -195,6 +195,7 @@ function decodeChunk(key: Buffer, records: Buffer | undefined): LogEntry[] {
   const last = entries.at(-1);
   if (last && chunkKey(last.index).equals(key)) return entries;
   throw new CorruptRecordError(
-    `chunk ${key.toString('hex')} ends with entry ${last?.index ?? 'none'}`,
+    `chunk ${key.toString('hex')} ends with entry ` +
+      `${last?.index ?? 'none'}, which does not match its key`,
   );
 }

@@ -328,7 +328,7 @@ export class RaftStoreOnDisk implements RaftStore {
   #keepHardState({ currentTerm, votedFor }: HardState): void {
     assert(
       currentTerm >= this.#state.currentTerm,
-      `term ${currentTerm} is saved after term ${this.#state.currentTerm}`,
+      `term ${currentTerm} cannot be saved after the higher term ${this.#state.currentTerm}`,
     );
     this.#state = { ...this.#state, currentTerm, candidateId: votedFor ?? 0n };
   }
@@ -339,7 +339,7 @@ export class RaftStoreOnDisk implements RaftStore {
     const { snapshotIndex, currentTerm } = this.#state;
     assert(
       first.index > snapshotIndex,
-      `entry ${first.index} is in the snapshot through ${snapshotIndex}`,
+      `entry ${first.index} is already in the snapshot, which ends at ${snapshotIndex}`,
     );
     assert(
       first.index <= this.#lastIndex + 1,
@@ -348,7 +348,7 @@ export class RaftStoreOnDisk implements RaftStore {
     assert.equal(
       last.index,
       first.index + entries.length - 1,
-      'the entries of a change are consecutive',
+      'the entries of a change must be consecutive',
     );
     assert(
       last.term <= currentTerm,
@@ -361,7 +361,7 @@ export class RaftStoreOnDisk implements RaftStore {
     const { snapshotIndex } = this.#state;
     assert(
       marker.index >= snapshotIndex,
-      `the log begins at ${snapshotIndex}, the marker is ${marker.index}`,
+      `the snapshot marker cannot move back from ${snapshotIndex} to ${marker.index}`,
     );
     assert(
       marker.index <= this.#lastIndex,

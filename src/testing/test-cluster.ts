@@ -275,7 +275,7 @@ export class TestCluster implements AsyncDisposable {
     if (!isSettled) {
       throw new TestingError(
         'TESTING_TOO_LONG',
-        `not settled within ${limitMs} ms of virtual time`,
+        `the promise has not settled within ${limitMs} ms of virtual time`,
       );
     }
     return work;
@@ -285,7 +285,10 @@ export class TestCluster implements AsyncDisposable {
   async until(holds: () => boolean, options?: TimeLimit): Promise<void> {
     const limitMs = timeLimitMs(options);
     if (!(await this.#drive(limitMs, holds))) {
-      throw new TestingError('TESTING_TOO_LONG', `not within ${limitMs} ms of virtual time`);
+      throw new TestingError(
+        'TESTING_TOO_LONG',
+        `the condition was not met within ${limitMs} ms of virtual time`,
+      );
     }
   }
 
@@ -314,7 +317,7 @@ export class TestCluster implements AsyncDisposable {
 
   async #drive(ms: number, done: () => boolean): Promise<boolean> {
     if (this.#isRunning) {
-      throw badCall('time is passing already: await the call that lets it pass first');
+      throw badCall('another call is already advancing the virtual time: await that call first');
     }
     this.#isRunning = true;
     try {

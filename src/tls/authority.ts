@@ -94,7 +94,8 @@ export class Authority {
     const commonName = /^CN=(raftkv authority \w+)$/.exec(certificate.subject)?.[1];
     if (commonName === undefined) {
       throw new TlsFileError(
-        `${files.cert} is not from raftkv certs; use the program that made it, or another --dir`,
+        `${files.cert} was not created by \`raftkv certs\`; ` +
+          'use the program that made it, or another --dir',
       );
     }
     const key = await readKey(files, certificate);

@@ -54,7 +54,8 @@ export function untrustedReason(socket: TLSSocket): string | null {
 const VERIFY_ERRORS: Readonly<Record<string, string>> = {
   CERT_HAS_EXPIRED: 'its certificate has expired',
   CERT_NOT_YET_VALID: 'its certificate is not valid yet',
-  INVALID_PURPOSE: 'its certificate is not meant for this end of a connection',
+  INVALID_PURPOSE:
+    'its certificate has an extended key usage that does not allow its role as client or server',
 };
 
 const UNKNOWN_AUTHORITY = [
@@ -119,7 +120,10 @@ export async function wrongOriginReason(socket: TLSSocket): Promise<string | nul
     return null;
   }
   if (await comesFromAny(socket, from, hosts)) return null;
-  return `its certificate names ${[...addresses, ...hosts].join(', ')}, but it comes from ${from}`;
+  return (
+    `its certificate names ${[...addresses, ...hosts].join(', ')}, ` +
+    `but the connection comes from ${from}`
+  );
 }
 
 /**

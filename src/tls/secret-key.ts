@@ -60,7 +60,9 @@ export async function deriveKey(secret: string) {
     const raw = readPeerCertificate(secure)?.raw;
     if (raw && new X509Certificate(raw).checkPrivateKey(key)) return secure;
     secure.destroy();
-    throw new Error('it claims to have the secret, but does not have its key');
+    throw new Error(
+      'it claims to have the secret, but does not have the key that is derived from the secret',
+    );
   };
   const queue = new HandshakeQueue();
   const accept = (socket: Socket) =>

@@ -138,7 +138,7 @@ export function receivedReply<N extends RpcName>(
   response: PeerMessage['response'],
 ): Reply<N> {
   if (response?.case !== REPLY_FIELDS[name]) {
-    throw malformed(`the response to ${name} is ${response?.case}`);
+    throw malformed(`the response to ${name} has the wrong type ${response?.case}`);
   }
   return response.value;
 }

@@ -201,7 +201,7 @@ export class Peer {
     if (!requests) return failure('the member is starting');
     const refusal = this.options.handshake.checkRequest(this.id);
     if (refusal !== null) return failure(refusal);
-    if (!request) return failure('this version does not know the request');
+    if (!request) return failure('this version of raftkv does not know this type of request');
     try {
       const { case: name, value } = request;
       const args = receivedArgs(name, value);

@@ -135,7 +135,9 @@ export class PeerStream {
         this.incarnationId = introduction.incarnation?.id;
         this.onIntroduction(introduction);
       } else if (!peer) {
-        throw new MalformedMessageError('received a message before the introductions');
+        throw new MalformedMessageError(
+          'received a message before both ends had introduced themselves',
+        );
       } else if (response) {
         this.#onResponse(peer, number, response);
       } else {

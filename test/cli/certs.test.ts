@@ -156,7 +156,7 @@ test('signs nothing that is from another authority', async () => {
   fs.copyFileSync(other.issue('n1').key, join(dir, 'ca.key'));
   assert.match((await certs('renew')).stderr, /ca\.key is not the key of/);
   fs.copyFileSync(other.ca, join(dir, 'ca.crt'));
-  assert.match((await certs('renew')).stderr, /ca\.crt is not from raftkv certs/);
+  assert.match((await certs('renew')).stderr, /ca\.crt was not created by `raftkv certs`/);
 });
 
 test('rejects wrong arguments before it writes', async () => {

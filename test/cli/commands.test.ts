@@ -327,7 +327,7 @@ test('snapshots', async () => {
     [`snapshot restore ${backup} --name=n2`]: [1, /--initial-cluster has no n2=/],
     [`snapshot restore ${backup} --bump-revision=5`]: [
       128,
-      /needs a positive number and --mark-compacted$/m,
+      /needs a positive number and --mark-compacted; use both flags or neither$/m,
     ],
     'snapshot status /nowhere/b.db': [1, /^Error: (\w:)?.nowhere.b\.db does not exist$/m],
     'snapshot save /nowhere/b.db': [
@@ -352,7 +352,7 @@ test('mistakes in a command line', async () => {
       /^Error: unknown flag: --endpoint; did you mean --endpoints\?$/m,
     ],
     'get --constructor x': [1, /unknown flag: --constructor/],
-    'put k -v': [1, /unknown flag: -v; put a key or value that begins with "-" after "--"$/m],
+    'put k -v': [1, /unknown flag: -v; if a key or value begins with "-", put it after "--"$/m],
     'get k --rev': [1, /flag needs an argument: --rev$/m],
     'get k --rev x': [1, /--rev: expected a whole number, found "x"/],
     'get k --prefix=maybe': [1, /expected true or false, found "maybe"$/m],

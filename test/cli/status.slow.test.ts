@@ -92,7 +92,11 @@ test('status and doctor behind a forwarded port, while members fail', options, a
   await until('strangers learn no names', async () => (await missing()) === '{}');
   await running[1]?.kill();
   const login = '--user=root:pw --command-timeout=1s';
-  await shows(`status ${login}`, 5, /without a leader; n2, n3 do not answer\. A login needs/);
+  await shows(
+    `status ${login}`,
+    5,
+    /without a leader; n2, n3 do not answer\. No details .* a leader/,
+  );
   const report = await shows(`doctor ${login}`, 1, /^error .*; n2, n3 do not answer\. A login/m);
   assert.doesNotMatch(report, /member replace/);
 });

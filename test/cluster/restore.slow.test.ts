@@ -126,7 +126,7 @@ test(
     };`,
     );
     m2.start([`--restore-from=${newer}`], [process.execPath, '--require', killer]);
-    await m1.logs(/all members must answer/);
+    await m1.logs(/only after all members answer/);
     m3.start();
     assert.equal(await m2.ended(), 'SIGKILL');
     m2.start([`--restore-from=${newer}`]);

@@ -200,7 +200,7 @@ scenario(
     await write(a, 'new', 100);
 
     replicas.start(third);
-    for (const replica of [a, b]) await replica.logs(/knows a later incarnation of this one/);
+    for (const replica of [a, b]) await replica.logs(/peer that knows a later incarnation/);
     // An election, in which both lack a leader while the third member repeats its claim.
     const [leader, follower] = (await a.status()).isLeader ? [a, b] : [b, a];
     leader.pause();

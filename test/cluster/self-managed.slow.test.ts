@@ -168,7 +168,7 @@ scenario(
     await replicas.add(2);
     const warns = async () => {
       const { stdout } = await raftkv(['status', `--endpoints=127.0.0.1:${first.clientPort}`]);
-      return stdout.includes('r1: its --join does not show r2');
+      return stdout.includes('r1: cannot find r2 through its --join');
     };
     await first.until('warns', warns);
 

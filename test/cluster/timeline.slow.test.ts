@@ -96,7 +96,7 @@ test('restored members ignore a member with data from before the restore', optio
   await restore(backup, [first, second]);
   third.start();
   first.start();
-  await first.logs(/refused a member that knows a later incarnation of this one/);
+  await first.logs(/refused a peer that knows a later incarnation of this member/);
   await start([second]);
   await cluster.memberReady(first);
   assert.equal(await localValue(first), 'saved');
@@ -161,7 +161,7 @@ test('a longer --initial-cluster does not cause split brain', options, async (t)
   await first.terminate();
   await start(added);
   first.start();
-  await assertRefused(first, /they have bootstrapped a second cluster/);
+  await assertRefused(first, /extra members have bootstrapped a second cluster/);
   await kill(added);
   await start([first]);
   assert.equal(await localValue(first), 'old');

@@ -187,7 +187,7 @@ test('a data directory of a later format is refused, and stays as it is', async 
   await writeJsonFile(disk, MEMBER_FILE, { format: 1000, unknown: true });
   await assertRefused(
     disk.path,
-    /has format 1000, but raftkv \S+ reads format \d+ and has changed nothing; start the later version/,
+    /has format 1000, but raftkv \S+ reads format \d+\. Nothing was changed; start the later version/,
   );
 });
 

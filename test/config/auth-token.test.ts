@@ -68,7 +68,7 @@ test('parses the JWT options like etcd', async () => {
 
 test('reports invalid token options in one line', () => {
   const cases: readonly (readonly [string, RegExp])[] = [
-    ['jot', /^--auth-token: expected simple, or jwt with its options, found "jot"$/],
+    ['jot', /^--auth-token: expected "simple", or "jwt" with its options, found "jot"$/],
     ['jwt', /jwt needs sign-method=NAME/],
     ['jwt,sign-method=RS255,priv-key=a', /sign-method: expected RS256 or .*, found "RS255"/],
     ['jwt,sign-method=none,priv-key=a', /sign-method: expected .*, found "none"/],

@@ -272,7 +272,7 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--peer-key-file /x', /^--peer-key-file needs --peer-cert-file$/],
     [
       '--auto-tls --client-cert-auth --listen-client-urls=https://localhost:1',
-      /^--auto-tls cannot verify certificates, but --client-cert-auth requires it/,
+      /^--auto-tls cannot verify certificates, but --client-cert-auth requires verification/,
     ],
     [
       '--cipher-suites=TLS_RSA_WITH_RC4_128_SHA',
@@ -296,8 +296,8 @@ test('rejects each invalid configuration with one line that says what to do', as
     ['--backup-dir=default.raftkv/backups', /is inside --data-dir default.raftkv/],
     ['--backup-interval=1h', /--backup-interval is set, but no backups .* without --backup-dir/],
     ['--restore-from=s3://key:hidden@b/', /^(?!.*hidden).*expected a path or s3:/],
-    ['--wal-dir=default.raftkv/kv-0', /is reserved by the data in --data-dir/],
-    ['--wal-dir=default.raftkv/raft-1', /is reserved by the data in --data-dir/],
+    ['--wal-dir=default.raftkv/kv-0', /is a path reserved for the files of --data-dir/],
+    ['--wal-dir=default.raftkv/raft-1', /is a path reserved for the files of --data-dir/],
     ['--election-timeout=400', /400 ms is too short for --heartbeat-interval 100 ms; .*500 ms/],
     [
       '--election-timeout=51s',

@@ -266,7 +266,10 @@ test('a job that a single replica has run ahead of time is reported, and starts 
   start();
   start();
   await clock.run(MINUTE_MS);
-  assert.notDeepEqual(log.with('a job is ahead of the clock of this replica'), []);
+  assert.notDeepEqual(
+    log.with('a job has reached a tick that is in the future by the clock of this replica'),
+    [],
+  );
   await cluster.client.del('j/@raftkv/job/active/cursor');
   await clock.run(MINUTE_MS);
   assert.deepEqual(done, [1, 2]);

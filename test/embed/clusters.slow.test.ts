@@ -53,7 +53,7 @@ test('without a majority, errors say which members answer', async () => {
   const node = await start({ initialCluster });
   await start({ name: 'n2', initialCluster });
   const peer = `(?:${other} answers|(?:${missing.join('|')}) does not answer)`;
-  const words = `none known for \\d+\\.\\d s, in term \\d+(?:; ${peer}){4}`;
+  const words = `none has been known for \\d+\\.\\d s, in term \\d+(?:; ${peer}){4}`;
   const coordinator = node.coordinator({ defaultTimeoutMs: 50 });
   const failing: readonly (readonly [RegExp, () => Promise<unknown>])[] = [
     [

@@ -63,7 +63,7 @@ test(
 
     const flags = [`--initial-root-password-file=${file}`, `--restore-from=${backup}`];
     const refusing = start([...lone.args, ...flags]);
-    await refusing.said(/would serve every client.*auth enable|ready to serve/);
+    await refusing.said(/cannot enable it.*auth enable|ready to serve/);
     assert.doesNotMatch(refusing.stderr, /ready to serve/);
     assert.equal(await refusing.ended, 2);
 

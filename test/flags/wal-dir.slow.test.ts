@@ -107,7 +107,10 @@ test('--wal-dir: snapshot restore supports it', options, async () => {
     await restore(data, log);
     await holds(lone, `--data-dir=${join(folder, data)}`, `--wal-dir=${join(folder, log)}`);
   }
-  await assert.rejects(restore('refused', 'refused/kv-0'), /is reserved by the data in --data-dir/);
+  await assert.rejects(
+    restore('refused', 'refused/kv-0'),
+    /is a path reserved for the files of --data-dir/,
+  );
   await assert.rejects(restore('again', 'refused-wal'), /again is not empty/);
   assert.doesNotMatch(readdirSync(folder).join(), /refused/);
 });

@@ -212,10 +212,15 @@ const failures: [string, Buffer, number, string | RegExp][] = [
     'two messages',
     withData(Buffer.concat([message('a'), message('b')])),
     UNIMPLEMENTED,
-    /has one request/,
+    /accepts only one request/,
   ],
-  ['an incomplete message', withData(message('abc').subarray(0, 6)), INTERNAL, /within a message/],
-  ['an incomplete message prefix', withData(Buffer.alloc(3)), INTERNAL, /within a message/],
+  [
+    'an incomplete message',
+    withData(message('abc').subarray(0, 6)),
+    INTERNAL,
+    /middle of a message/,
+  ],
+  ['an incomplete message prefix', withData(Buffer.alloc(3)), INTERNAL, /middle of a message/],
   [
     'a message length above the limit',
     Buffer.concat([openCall(1, ECHO), frame(DATA, 0, 1, Buffer.from([0, 0xff, 0xff, 0xff, 0xff]))]),

@@ -151,7 +151,7 @@ test('compaction waits for open ranges, and continues when they are complete', a
   let result = null;
   while (result === null) result = read.step(1);
   assert.deepEqual(result, before);
-  assert.throws(() => read.step(1), /is complete or closed/);
+  assert.throws(() => read.step(1), /is already complete or closed/);
   assert.equal(machine.compactionStep(100), false);
 });
 

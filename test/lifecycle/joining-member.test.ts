@@ -120,7 +120,7 @@ test('replicas wait for a discovered address, no matter how long it does not res
   assert.equal(replicas.started, '');
   assert.equal(
     replicas.reasonOf('a'),
-    'no answer from d: silence; a new cluster needs an answer from every address in discovery',
+    'no answer from d: silence; a new cluster needs an answer from every discovered address',
   );
   replicas.start('d', 'abcd');
   await replicas.clock.run(2_000);

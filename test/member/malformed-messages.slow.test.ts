@@ -143,7 +143,7 @@ const TO_LEADER: Record<string, [Send, RegExp]> = {
   ],
   'an impossible term': [
     (peer, term) => peer.ask('appendEntries', append(HOSTILE, term + MAX_TERM_LEAP + 1)),
-    /is impossible/,
+    /is implausibly far ahead/,
   ],
   'a heartbeat of a second leader': [
     (peer, term) => peer.ask('appendEntries', append(HOSTILE, term)),

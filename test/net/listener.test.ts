@@ -77,7 +77,10 @@ test('errors explain why listening failed, and what to do', async () => {
 
 test('rejects a socket whose path the system would cut off', async () => {
   const url = `unix://${join(tmpdir(), `raftkv-${process.pid}-${'long'.repeat(30)}`)}`;
-  await assert.rejects(assertCanListen(url), /may have 10\d bytes|no Unix sockets on Windows/);
+  await assert.rejects(
+    assertCanListen(url),
+    /may have at most 10\d bytes|no Unix sockets on Windows/,
+  );
 });
 
 test(

@@ -120,7 +120,7 @@ test('refuses a log that ends before the last applied entry', async (t) => {
   await member.close();
   await assert.rejects(
     open(member.disk),
-    /through 11, but the log ends with 10: the log has lost saved entries/,
+    /through 11, but the log ends with entry 10: the log has lost saved entries/,
   );
 });
 

@@ -143,14 +143,14 @@ test('rejects a change that does not continue the log', async (t) => {
   await assert.rejects(store.save({ entries: log(5, 1, 1) }), /entry 5 leaves a gap after 3/);
   await assert.rejects(
     store.save({ entries: log(2, 1, 1) }),
-    /entry 2 is in the snapshot through 2/,
+    /entry 2 is already in the snapshot, which ends at 2/,
   );
   await assert.rejects(
     store.save({ hardState: { currentTerm: 8, votedFor: 1n } }),
-    /term 8 is saved after term 9/,
+    /term 8 cannot be saved after the higher term 9/,
   );
   await assert.rejects(store.save({ entries: log(4, 10, 1) }), /entry 4 has term 10/);
-  await assert.rejects(store.compact(marker(1, 1)), /the log begins at 2/);
+  await assert.rejects(store.compact(marker(1, 1)), /cannot move back from 2/);
   await assert.rejects(store.compact(marker(9, 1)), /the log ends with 3/);
   assert.equal(disk.batches.length, 0);
 });

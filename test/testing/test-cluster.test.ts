@@ -202,7 +202,7 @@ test('invalid calls are rejected with a clear message', async () => {
   cluster.crash(0);
   assert.throws(() => cluster.crash(0), bad(/n1 is down already/));
   const passing = cluster.advance(100);
-  await assert.rejects(cluster.advance(100), bad(/time is passing already/));
+  await assert.rejects(cluster.advance(100), bad(/is already advancing the virtual time/));
   await passing;
   await assert.rejects(cluster.run(new Promise(() => undefined), { limitMs: 100 }), {
     code: 'TESTING_TOO_LONG',

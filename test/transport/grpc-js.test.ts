@@ -67,14 +67,14 @@ test('grpc-js calls the peer port', options, async (t) => {
   );
 });
 
-const UNKNOWN = 'this version does not know the request';
+const UNKNOWN = 'this version of raftkv does not know this type of request';
 
 test('ends a stream that breaks the rules, and says why', options, async (t) => {
   const request = encodeArgs('readIndex', sampleArgs(ME).readIndex, 1);
   const introduction = introductionOf(ME, PEER);
   for (const [messages, expected] of [
-    [[request], /a message before the introductions/],
-    [[introduction, request], /a message before the introductions/],
+    [[request], /a message before both ends had introduced themselves/],
+    [[introduction, request], /a message before both ends had introduced themselves/],
     [[Buffer.from([0xff, 0xff])], /unexpected EOF/],
   ] as const) {
     const { stream, member } = await callMember(t);

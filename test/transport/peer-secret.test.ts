@@ -199,7 +199,7 @@ test('rejects a caller that knows only the id of the key', async (t) => {
   }
   await until('it has logged both reasons', () => reasons().length === 2);
   assert.deepEqual(reasons(), [
-    'it claims to have the secret, but does not have its key',
+    'it claims to have the secret, but does not have the key that is derived from the secret',
     'unsupported protocol',
   ]);
 });
@@ -257,7 +257,7 @@ test('rejects a listener that knows only the id of the key', async (t) => {
   });
   await assert.rejects(
     describeCluster({ url, secret: one, timeoutMs: 60_000 }),
-    /does not have its key/,
+    /does not have the key that is derived from the secret/,
   );
 });
 

@@ -115,7 +115,7 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'that may be used by servers alone',
     () => issue('server-only', { commonName: 'member', usages: ['server'] }),
-    /^its certificate is not meant for this end of a connection$/,
+    /^its certificate has an extended key usage that does not allow its role as client or server$/,
   ],
   [
     'that is not valid yet',
@@ -131,7 +131,7 @@ const strangers: readonly (readonly [string, () => Pair, RegExp])[] = [
   [
     'for another place',
     () => issue('away', { commonName: 'member', hosts: ['10.9.8.7'] }),
-    /^its certificate names 10\.9\.8\.7, but it comes from 127\.0\.0\.1$/,
+    /^its certificate names 10\.9\.8\.7, but the connection comes from 127\.0\.0\.1$/,
   ],
 ];
 for (const [what, make, expected] of strangers) {

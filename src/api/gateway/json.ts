@@ -44,7 +44,9 @@ export function parseJson(json: Buffer): unknown {
   }
   const text = json.toString();
   if (hasLongName(text)) {
-    throw new JsonError(`the JSON text has a name of more than ${MAX_HASHED_LENGTH} characters`);
+    throw new JsonError(
+      `the JSON text has a field name of more than ${MAX_HASHED_LENGTH} characters`,
+    );
   }
   try {
     const value: unknown = JSON.parse(text);

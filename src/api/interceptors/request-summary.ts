@@ -88,7 +88,9 @@ function showField(
 ): string | string[] {
   const field = type.fields().find((one) => one.property === property);
   if (!field) {
-    throw new TypeError(`the option log names ${property}, which is not a field of ${type.name}`);
+    throw new TypeError(
+      `the proto option "log" names ${property}, which is not a field of ${type.name}`,
+    );
   }
   const value = readField(message, field);
   if (field.message) return value === undefined ? '' : showField(field.message, value, rest);

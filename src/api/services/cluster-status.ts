@@ -81,14 +81,14 @@ function requireVoterCount(member: MemberApi): void {
   if (!member.members().some(({ management }) => management)) {
     throw refusal(
       Status.FAILED_PRECONDITION,
-      'the members of this cluster run without --join, so it has no number of voters; ' +
+      'the members of this cluster run without --join, so it has no number of voters to set; ' +
         'use `member add`, `member promote` and `member remove`',
     );
   }
   if (member.voterCount !== 0) return;
   throw refusal(
     Status.FAILED_PRECONDITION,
-    'the cluster has no number of voters yet; ' +
+    'the cluster has not stored a target number of voters yet; ' +
       'start or remove the members that have never run, and start all voters with --join',
   );
 }

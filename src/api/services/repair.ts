@@ -22,7 +22,9 @@ export function repairService(
     const isMeant = memberId === member.memberId;
     const plan = await (isMeant ? member.repair.announce() : member.repair.plan());
     if (memberId === 0n) return RepairResponse.encode(plan);
-    const refusal = isMeant ? plan.refusal : `the call has reached ${plan.name}`;
+    const refusal = isMeant
+      ? plan.refusal
+      : `the request was meant for another member, but reached ${plan.name}`;
     if (refusal !== '') {
       const message = `raftkv: nothing was repaired: ${refusal}`;
       throw new StatusError({ code: Status.FAILED_PRECONDITION, message });

@@ -175,13 +175,15 @@ export class BboltFile {
     const visited = new Uint8Array(Math.ceil(pageCount / 8));
     return (id) => {
       if (id < 2 || id >= pageCount) {
-        throw damaged(`it refers to page ${id}, but has ${pageCount} pages`);
+        throw damaged(`it refers to page ${id}, but has only ${pageCount} pages`);
       }
       const first = this.#read(id * pageBytes, pageBytes);
       if (pageNumber(first, 0) !== id) throw damaged(`page ${id} has a different id`);
       const more = first.readUInt32LE(12);
       if (id + more >= pageCount) {
-        throw damaged(`page ${id} has ${more} more pages, beyond the end`);
+        throw damaged(
+          `page ${id} has ${more} overflow pages, which extend beyond the end of the file`,
+        );
       }
       if (more * pageBytes > MAX_NODE_BYTES) {
         throw damaged(`page ${id} has more than ${MAX_NODE_BYTES} bytes`);
@@ -288,7 +290,7 @@ function isLeaf({ id, bytes }: Page): boolean {
 /** The start of each element. */
 function* elementOffsets({ id, bytes }: Page): Iterable<number> {
   const end = PAGE_HEAD_BYTES + bytes.readUInt16LE(10) * ELEMENT_BYTES;
-  if (end > bytes.length) throw damaged(`page ${id} has more elements than fit`);
+  if (end > bytes.length) throw damaged(`page ${id} has more elements than fit into it`);
   for (let at = PAGE_HEAD_BYTES; at < end; at += ELEMENT_BYTES) yield at;
 }
 
@@ -308,7 +310,9 @@ function readPairs(page: Page): Pair[] {
     if (keyAt < end) throw damaged(`page ${id} has values that overlap`);
     const valueAt = keyAt + bytes.readUInt32LE(at + 8);
     end = valueAt + bytes.readUInt32LE(at + 12);
-    if (end > bytes.length) throw damaged(`page ${id} has a value beyond its end`);
+    if (end > bytes.length) {
+      throw damaged(`page ${id} has a value that extends beyond the end of the page`);
+    }
     return [bytes.subarray(keyAt, valueAt), bytes.subarray(valueAt, end)];
   });
 }

@@ -122,8 +122,9 @@ export class HistoryCheck {
 
 function missingHistory(revision: number): SnapshotStreamError {
   return new SnapshotStreamError(
-    `changes of revision ${revision} are missing, but it is not compacted (a restore with ` +
-      '--bump-revision 1 --mark-compacted keeps the keys that the file has, without history)',
+    `changes of revision ${revision} are missing, although that revision is not compacted ` +
+      '(a restore with --bump-revision 1 --mark-compacted keeps the keys that the file has, ' +
+      'without history)',
   );
 }
 

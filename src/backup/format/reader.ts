@@ -181,7 +181,9 @@ export class EtcdBackup {
     const lastChange = mainOrNever(file.last('key')?.[0]);
     this.revision = Math.max(FIRST_REVISION, this.#compactRevision, lastChange);
     if (this.revision > MAX_REVISION) {
-      throw new SnapshotStreamError(`its revision ${this.revision} is above ${MAX_REVISION}`);
+      throw new SnapshotStreamError(
+        `its revision ${this.revision} is above the limit of ${MAX_REVISION}`,
+      );
     }
   }
 
@@ -378,7 +380,7 @@ export class EtcdBackup {
       revision: revision?.length === 8 ? Math.max(1, Number(revision.readBigUInt64BE())) : 1,
     };
     if (settings.revision > MAX_REVISION) {
-      throw new SnapshotStreamError(`its auth revision is above ${MAX_REVISION}`);
+      throw new SnapshotStreamError(`its auth revision is above the limit of ${MAX_REVISION}`);
     }
     if (isEnabled && !this.#hasRoot) {
       throw new SnapshotStreamError(

@@ -54,7 +54,8 @@ export function buildOffer(backupDir: Listing, restoreFrom: Listing = NOTHING): 
   const offer = { locations, excluded, isChosen, isUnknown };
   if (location === undefined) {
     const [first] = unusable;
-    const reason = damaged.length > 0 ? 'is damaged' : 'has data that a restore has replaced';
+    const reason =
+      damaged.length > 0 ? 'is damaged' : 'has outdated data that a restore has replaced';
     const noOther = `${reason}, and there is no other backup; name one with --restore-from`;
     return { ...offer, backup: undefined, problem: first ? `${first} ${noOther}` : problem };
   }

@@ -184,9 +184,10 @@ function requireFit(backup: EtcdBackup, location: string) {
   if (memoryBytes <= maxBytes) return { keys, users, isAuthEnabled };
   throw new ConfigError(
     `${location} does not fit into the heap: its keys (${keys} or more) need more than the ` +
-      `${Math.round(keyBytes / 2 ** 20)} MiB that they may have. Nothing was restored. ` +
-      'Give each member as much memory as the old ones had: raise the limit of its container, ' +
-      'or --max-old-space-size in NODE_OPTIONS; see docs/explanation/space-and-memory.md',
+      `${Math.round(keyBytes / 2 ** 20)} MiB that are available for keys. Nothing was restored. ` +
+      'Give each member as much memory as the members of the old cluster had: ' +
+      'raise the limit of its container, or --max-old-space-size in NODE_OPTIONS; ' +
+      'see docs/explanation/space-and-memory.md',
   );
 }
 

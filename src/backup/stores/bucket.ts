@@ -97,7 +97,9 @@ export class BackupBucket implements FileStore {
       // without data.
       if (!page.Name && !page.Contents) throw invalid('got no listing (is this an S3 server?)');
       for (const { Key = '', LastModified, Size = 0 } of page.Contents ?? []) {
-        if (!Key.startsWith(Prefix)) throw invalid('the listing ignores the prefix');
+        if (!Key.startsWith(Prefix)) {
+          throw invalid('the listing ignores the prefix that was requested');
+        }
         const name = Key.slice(Prefix.length);
         if (NOT_A_FILE_NAME.test(name)) continue;
         files.push({ name, modifiedTime: LastModified?.getTime() ?? 0, sizeBytes: Size });
@@ -127,7 +129,9 @@ export class BackupBucket implements FileStore {
         await this.#discard((options) => this.#s3.deleteObject(this.#object(name), options));
       }
       const { message } = asError(cause);
-      throw new UnverifiedBackupError(`${this.describeLocation(name)} cannot be read back: ${message}`);
+      throw new UnverifiedBackupError(
+        `${this.describeLocation(name)} cannot be read back: ${message}`,
+      );
     }
   }
 

@@ -55,7 +55,8 @@ export class BackupFolder implements FileStore {
     const freeBytes = await freeBytesAt(this.path);
     if (freeBytes < wantedBytes) {
       throw new NoRoomError(
-        `${this.path} has ${freeBytes} bytes free, a backup and a reserve need ${wantedBytes}; ` +
+        `${this.path} has ${freeBytes} bytes free, ` +
+          `but a backup needs ${wantedBytes}, including a safety margin; ` +
           'make room there',
       );
     }

@@ -60,9 +60,9 @@ export async function openBackupStore(
         const mayBePlain = keys === null || (file.isNamed && !file.name.endsWith('.age'));
         if (!isEncrypted && !mayBePlain) {
           throw new ConfigError(
-            `${location} is not encrypted, although --backup-key-file is set; remove it, or if ` +
-              'you trust it, name the file itself instead of its folder, with a name that ends ' +
-              'with .db',
+            `${location} is not encrypted, although --backup-key-file is set; remove the file, ` +
+              'or if you trust it, name the file itself instead of its folder, with a name that ' +
+              'ends with .db',
           );
         }
         if (files.isLocal && !isEncrypted) path = location;
@@ -122,7 +122,8 @@ async function requireTrueName(path: string, file: ListedFile, files: FileStore)
   const rival = stored.find(({ timelineId }) => unproven.includes(timelineId));
   if (rival === undefined) return;
   throw new ConfigError(
-    `the name of ${location} claims to follow ${rival.name}, but its content does not; ` +
+    `the name of ${location} claims to follow ${rival.name}, ` +
+      'but its content does not confirm that; ' +
       'remove the wrong backup, or name the right file itself instead of its folder',
   );
 }

@@ -93,7 +93,7 @@ function loadSdk(): typeof Sdk {
   } catch (thrown) {
     const [reason] = asError(thrown).message.split('\n');
     throw new ConfigError(
-      `a bucket needs the AWS SDK: ${reason}; run \`npm install @aws-sdk/client-s3\``,
+      `access to a bucket needs the AWS SDK: ${reason}; run \`npm install @aws-sdk/client-s3\``,
     );
   }
 }
@@ -111,7 +111,7 @@ function readKeys() {
     return { accessKeyId, secretAccessKey, ...(sessionToken && { sessionToken }) };
   }
   throw new ConfigError(
-    'a bucket needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or a role',
+    'access to a bucket needs both AWS_ACCESS_KEY_ID and AWS_SECRET_ACCESS_KEY, or an IAM role',
   );
 }
 

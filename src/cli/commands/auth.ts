@@ -11,7 +11,7 @@ import { readNewPassword, splitUser } from '../input.js';
 
 const ROOT = 'root';
 
-const interactive = { ...toggle('false: read the password from stdin'), default: true };
+const interactive = { ...toggle('if false, read the password from stdin'), default: true };
 
 export const accessCommands: readonly Command[] = [
   request({

@@ -110,7 +110,7 @@ function formatSettings(own: Issued, all: readonly Issued[]): string {
     `listen-client-urls: https://${formatAddress(isLocal ? host : '0.0.0.0', CLIENT_PORT)}\n`,
     isLocal ? `listen-peer-urls: ${peerUrl}\n` : '',
     `initial-advertise-peer-urls: ${peerUrl}\n`,
-    '# Each of these hosts must exist. When you replace a member, delete its certificate folder.\n',
+    '# Each host in "join" must exist. When you replace a member, delete its certificate folder.\n',
     `join: "${peers.join()}"\n`,
     peers.length < DEFAULT_VOTERS ? 'voters: 1\n' : '',
   ].join('');
@@ -175,7 +175,9 @@ const create = defineCommand({
     const holders = [...args.map(parseMember), ...flags.clients];
     const names = holders.map(({ name }) => name);
     if (names.length === 0) {
-      throw badArguments('name members or clients: raftkv certs create n1=h1 n2=h2 --clients root');
+      throw badArguments(
+        'name members or clients, for example: raftkv certs create n1=h1 n2=h2 --clients root',
+      );
     }
     for (const [position, name] of names.entries()) {
       if (names.indexOf(name) < position) throw badArguments(`${name} is given twice`);

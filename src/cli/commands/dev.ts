@@ -157,7 +157,8 @@ async function untilReady(children: readonly Child[], interrupted: AbortSignal):
     const exited = children.find(describeExit);
     if (exited) {
       throw commandError(
-        `${exited.name} did not start: ${readStartError(exited)}; --fresh deletes the old data`,
+        `${exited.name} did not start: ${readStartError(exited)}; ` +
+          'if old data is the cause, --fresh deletes it',
       );
     }
     const metrics = await Promise.all(children.map(readMetrics));

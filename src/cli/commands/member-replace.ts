@@ -53,7 +53,7 @@ export function planReplacement(
     reject(
       `no member has the ID ${formatId(failedId)}, but ` +
         `${stopped.map((member) => `${member.name} (${formatId(member.id)})`).join()} ` +
-        'does not answer',
+        'does not answer; check the ID',
     );
   }
   const taken = others.find(
@@ -63,7 +63,7 @@ export function planReplacement(
     reject(`member ${shownName(taken)} already has the name ${name} or one of the URLs ${urls}`);
   }
   if (joined?.name && joined.name !== name) {
-    reject(`the member at ${urls} has the name ${joined.name}`);
+    reject(`the member at ${urls} has the name ${joined.name}, not ${name}`);
   }
   const steps: ('remove' | 'add' | 'start' | 'promote')[] = [];
   if (failed) steps.push('remove');

@@ -55,7 +55,8 @@ async function repairWith(client: Client, login: RepairLogin, isConfirmed: boole
     : 'Add each further member with `raftkv member add --learner`, start it with an empty data ' +
       'directory, and run `raftkv member promote`.';
   await writeOut([
-    `Repaired: ${plan.name} is cluster ${formatPaddedId(clusterId)}, at revision ${revision}.\n`,
+    `Repaired: ${plan.name} is now the only member of cluster ` +
+      `${formatPaddedId(clusterId)}, at revision ${revision}.\n`,
     `${next}\n`,
   ]);
 }
@@ -75,12 +76,13 @@ function describeConsequences(plan: RepairResponse): string {
     '- If these writes include a lock, it can be granted again while its owner still uses it.',
     '  New fencing tokens are higher than the old ones. Watches end with a compaction error.',
     '- If the missing voters are only cut off, they may still serve their clients.',
-    `  Stop them first, because all writes that they accept are lost when they reach ${name}.`,
+    `  Stop them first: all writes that they accept are lost once they reconnect to ${name}.`,
     `- All other members ${fate}.`,
   ];
   if (outdated.length > 0) {
     lines.push(
-      `  Members on release 0.2.0 do not, and can cause a split brain: ${outdated.join(', ')}.`,
+      '  Members on release 0.2.0 do not do this, ' +
+        `and can cause a split brain: ${outdated.join(', ')}.`,
       '  Stop these members, and upgrade them before you start them again.',
     );
   }

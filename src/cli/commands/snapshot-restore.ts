@@ -55,7 +55,7 @@ export async function restoreRunning(location: string, options: RunningRestore):
     const isEncrypted = members.some(({ status }) => status?.backups?.isEncrypted);
     if (isEncrypted && options.keyPath === '' && options.saveTo === '') {
       throw commandError(
-        `nothing was restored: the cluster encrypts its backups, but ${saveTo} would have the ` +
+        `nothing was restored: the cluster encrypts its backups, but ${saveTo} would receive the ` +
           'current state without encryption; give --backup-key-file, or a safe place in --save-to',
       );
     }
@@ -234,7 +234,10 @@ async function saveCurrentState(id: bigint, options: RunningRestore, signal: Abo
 
 function describeError(thrown: unknown, globals: Globals): string {
   if (thrown instanceof ClientError && thrown.message.includes('not capable')) {
-    return 'a member has never started, or last ran 0.2.0; start or remove it';
+    return (
+      'a member has never started, or last ran 0.2.0, ' +
+      'so it may not support a restore; start or remove it'
+    );
   }
   return (explain(thrown, globals) ?? asError(thrown)).message;
 }

@@ -90,7 +90,9 @@ export async function saveAt(
 ): Promise<string> {
   const { store, name } = await openLocation(location, keyPath, signal);
   if (name?.endsWith('.age') && keyPath === '') {
-    throw badArguments(`${location} would not be encrypted; add --backup-key-file, or omit .age`);
+    throw badArguments(
+      `${location} would not be encrypted; add --backup-key-file, or omit .age from the name`,
+    );
   }
   if (name !== null && keyPath === '' && !parseS3Url(location)) {
     await saveTo(location);

@@ -139,7 +139,9 @@ const restore = defineCommand({
     const walDir = flags['wal-dir'] || null;
     const bumpRevision = flags['bump-revision'];
     if (flags['mark-compacted'] ? bumpRevision <= 0 : bumpRevision !== 0) {
-      throw badArguments('--bump-revision needs a positive number and --mark-compacted');
+      throw badArguments(
+        '--bump-revision needs a positive number and --mark-compacted; use both flags or neither',
+      );
     }
     const members = parseInitialCluster(flags['initial-cluster']);
     const urls = toUrls(
@@ -156,7 +158,8 @@ const restore = defineCommand({
     const { store, name: fileName } = await openLocation(backup, flags['backup-key-file']);
     if (fileName === null) {
       throw badArguments(
-        `all members must restore the same file; see raftkv snapshot list ${backup}`,
+        'all members must restore the same file, so name a file instead of a folder; ' +
+          `see raftkv snapshot list ${backup}`,
       );
     }
     const revision = await withLocalFile(store, await findBackup(store, fileName), async (path) => {

@@ -97,7 +97,9 @@ export const http = {
   },
   cors: {
     kind: list,
-    help: 'Other origins whose web pages may send HTTP requests; "*" allows all.',
+    help:
+      'Origins, besides the member itself, ' +
+      'whose web pages may send HTTP requests; "*" allows all.',
   },
   hostWhitelist: {
     kind: list,

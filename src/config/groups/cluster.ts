@@ -68,8 +68,8 @@ export const cluster = {
     kind: initialCluster,
     defaultText: null,
     help:
-      'Peer URLs of all members, including this one. A member with data ignores it. Default: ' +
-      'only this member.',
+      'Peer URLs of all members, including this one. A member with data ignores this option. ' +
+      'Default: only this member.',
   },
   discoverySrv: {
     kind: text,
@@ -88,7 +88,7 @@ export const cluster = {
     defaultText: 'new',
     help:
       '"new" to create a cluster, "existing" to join one after `member add`. ' +
-      'A member with data ignores it.',
+      'A member with data ignores this option.',
   },
   forceNewCluster: {
     kind: boolean,
@@ -121,7 +121,8 @@ export const selfManagement = {
     help:
       'Peer addresses of the replicas as host:port, instead of --initial-cluster. All addresses ' +
       'that a name resolves to are used. The replicas bootstrap or join a cluster that manages ' +
-      'its own membership. The name and the peer URLs are then derived, unless they are given. ' +
+      'its own membership. The name and the peer URLs are then chosen automatically, ' +
+      'unless they are given. ' +
       'Needs --peer-secret-file or peer certificates, except on loopback.',
   },
   voters: {
@@ -184,7 +185,9 @@ export const consensus = {
   snapshotCatchupEntries: {
     kind: wholeNumber(0, UINT32),
     defaultText: '5000',
-    help: 'Number of applied entries to keep in memory for a follower that is down.',
+    help:
+      'Number of applied entries to keep in memory so that a follower that is down ' +
+      'can catch up without a snapshot.',
   },
   unsafeNoFsync: {
     kind: boolean,

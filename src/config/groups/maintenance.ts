@@ -37,7 +37,8 @@ export const maintenance = {
     kind: text,
     defaultText: null,
     help:
-      'History to keep: a duration (hours without a unit) or a number of revisions. 0: all. ' +
+      'History to keep: a duration (a plain number means hours) or a number of revisions. ' +
+      '0: all. ' +
       `Default: ${DEFAULT_RETENTION_HOURS}h, or 0 in revision mode.`,
   },
   initialCorruptCheck: {

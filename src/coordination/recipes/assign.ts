@@ -127,7 +127,9 @@ function checkedItems(items: Iterable<string>): Item[] {
   checkArgument('the items of assign', items, ITEMS);
   const names = [...items];
   if (names.length > MAX_ITEMS) {
-    throw badArgument(`assign accepts at most ${MAX_ITEMS} items, not ${names.length}: group them`);
+    throw badArgument(
+      `assign accepts at most ${MAX_ITEMS} items, not ${names.length}: group them into fewer items`,
+    );
   }
   for (const name of names) checkArgument('an item of assign', name, ITEM);
   return toItems(names);
@@ -261,7 +263,10 @@ class ItemOwner {
     const { context, name: assignment } = this.runner;
     const items = this.#activeItems().length;
     if (items > 0) {
-      context.logger.warn({ assignment, items, err }, 'lost all items of this replica');
+      context.logger.warn(
+        { assignment, items, err },
+        'this replica has lost all items that were assigned to it',
+      );
     }
     for (const owned of this.#owned.values()) owned.lose(err);
     this.wake();

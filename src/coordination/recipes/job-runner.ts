@@ -273,7 +273,10 @@ export class JobRunner extends Participant {
       logger.warn(late, 'a job is behind its schedule');
     } else if (cursor.time - now >= LATE_MS) {
       const ahead = { ...fields, cursor: toDate(cursor.time) };
-      logger.warn(ahead, 'a job is ahead of the clock of this replica');
+      logger.warn(
+        ahead,
+        'a job has reached a tick that is in the future by the clock of this replica',
+      );
     } else {
       return;
     }

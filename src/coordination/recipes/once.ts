@@ -90,7 +90,9 @@ export async function once<R>(
   checkCall('once', { name: key, work }, options, ONCE);
   const { keepMs = DEFAULT_KEEP_MS } = options;
   const claimed = await claimUnlessDone(context, key, keepMs, options).catch((thrown: unknown) =>
-    rethrowWithHolder(context, thrown, 'COORDINATION_TIMEOUT', (operation) => claimHolder(operation, key)),
+    rethrowWithHolder(context, thrown, 'COORDINATION_TIMEOUT', (operation) =>
+      claimHolder(operation, key),
+    ),
   );
   if (claimed === null) return { ran: false };
   const { lock } = claimed;
@@ -136,7 +138,7 @@ function claimUnlessDone(
   keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
-  const wait = new Wait(context, options, `another client has not finished ${key}`);
+  const wait = new Wait(context, options, `another client has not finished the work of ${key}`);
   return wait.untilFound({ key }, async (operation) => {
     for (;;) {
       const { kv, revision } = await operation.get(key);

@@ -10,7 +10,7 @@ import { RESERVED } from './own-keys.js';
 
 const MAX_BACKOFF_MS = 60_000;
 const BACKOFF = { firstMs: 1_000, maxMs: MAX_BACKOFF_MS };
-/** How long work may take to stop after its signal has fired. */
+/** How long work may take to stop after its abort signal has fired. */
 const SLOW_STOP_MS = 10_000;
 
 /** The right to run the work of {@link Coordinator.once}, of a tick, or of an item. */
@@ -103,7 +103,7 @@ export async function supervise<R>(
     );
   afterGrace(stop, () => {
     const fields = { ...subject, reason: asError(stop.reason).message, afterMs: SLOW_STOP_MS };
-    logger.warn(fields, 'work still runs after its signal has fired');
+    logger.warn(fields, 'work still runs after its abort signal has fired');
   });
   const working = (async () => work())();
   try {

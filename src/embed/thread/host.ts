@@ -159,7 +159,7 @@ async function removeFiles(config: ServerConfig, logger: Logger): Promise<void> 
   if (paths.length === 0) return;
   logger.warn(
     { paths },
-    'keeping the data of an earlier cluster; delete them if nobody needs them',
+    'keeping the data of an earlier cluster; delete these paths if nobody needs them',
   );
 }
 
@@ -195,5 +195,8 @@ async function explainOldFiles(
   const remedy =
     'Start the other replicas. If they are lost permanently, keep the data with ' +
     `\`raftkv repair --data-dir ${dataDir}\`, or stop all replicas and delete this directory`;
-  logger.warn({ dataDir, remedy }, 'the files of an earlier start have no leader');
+  logger.warn(
+    { dataDir, remedy },
+    'restarted with the files of an earlier start, but their cluster has no leader',
+  );
 }

@@ -217,8 +217,8 @@ function stateReader(server: Server, name: string, clock: Clock): () => MemberSt
 }
 
 /**
- * For example `none known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not
- * answer`.
+ * For example
+ * `none has been known for 3.1 s, in term 4; http://b:2380 answers; http://c:2380 does not answer`.
  */
 function explainNoLeader({ member, reaches }: Server, term: number, forMs: number): string {
   const peers = member
@@ -226,7 +226,7 @@ function explainNoLeader({ member, reaches }: Server, term: number, forMs: numbe
     .filter(({ id }) => id !== member.memberId)
     .map(({ id, peerURLs }) => `${peerURLs.join()} ${reaches(id) ? 'answers' : 'does not answer'}`);
   const why = peers.join('; ') || 'this member is alone, and will lead after its election timeout';
-  return `none known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
+  return `none has been known for ${(forMs / 1000).toFixed(1)} s, in term ${term}; ${why}`;
 }
 
 function readStatus(member: Member, name: string): NodeStatus {

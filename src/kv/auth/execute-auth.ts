@@ -189,7 +189,9 @@ function grantPermission(store: AuthStore, request: Buffer): void {
     throw new KvError('KV_PERMISSION_NOT_GIVEN', 'the request contains no permission');
   }
   const permission = { type: perm.permType, key: perm.key, rangeEnd: perm.rangeEnd };
-  if (!containsKeys(permission)) throw invalidAuthManagement('the permission contains no keys');
+  if (!containsKeys(permission)) {
+    throw invalidAuthManagement('the key range of the permission is empty');
+  }
   const role = requireRole(store, name);
   const isSame = (given: Permission) =>
     given.key === permission.key && given.rangeEnd === permission.rangeEnd;

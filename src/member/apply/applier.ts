@@ -274,7 +274,7 @@ export class Applier implements StateMachine {
         if (installed.appliedIndex !== marker.index) {
           throw new Error(
             `the snapshot holds entries through ${installed.appliedIndex}, ` +
-              `its marker says ${marker.index}`,
+              `but its marker says ${marker.index}`,
           );
         }
         this.pending.onSnapshot();

@@ -81,7 +81,8 @@ export class Flusher {
       if (consensus.isStopped) {
         throw new MemberError(
           'MEMBER_STOPPED',
-          'the history is compacted, but the member stopped before it was removed',
+          'the history is compacted, ' +
+            'but the member stopped before it had removed the old revisions from disk',
         );
       }
       await clock.sleep(FLUSH_POLL_MS);

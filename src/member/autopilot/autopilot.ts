@@ -164,5 +164,5 @@ function explainMove(
   if (demoted.some(({ isHealthy }) => !isHealthy)) return 'a voter makes no progress';
   const { length } = members.filter(isVoter);
   if (length !== wanted.length) return `the cluster has ${length} of ${wanted.length} voters`;
-  return 'the voters are spread over more zones or hosts';
+  return 'the change spreads the voters over more zones or hosts';
 }

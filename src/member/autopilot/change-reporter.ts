@@ -50,7 +50,7 @@ export class ChangeReporter {
     this.#voters = voters;
     const fields = { voters, option: selfManagement.voters };
     if (voters === fields.option) {
-      logger.info({ voters }, 'the number of voters of the cluster is set');
+      logger.info({ voters }, 'the cluster has stored its target number of voters');
     } else {
       logger.warn(fields, 'the number of voters of the cluster differs from --voters');
     }

@@ -83,7 +83,7 @@ export class MemberIdentity implements ClusterIdentity {
     const { kv, logger } = this.context;
     const { timeline } = kv();
     if (this.store.timeline.id !== 0n || timeline.id === 0n) return;
-    logger.info({ timelineId: formatId(timeline.id) }, 'the cluster has a timeline id');
+    logger.info({ timelineId: formatId(timeline.id) }, 'learned the timeline id of the cluster');
     this.store.saveTimeline(timeline).catch((error: unknown) => this.node.fail(error));
   }
 
@@ -170,7 +170,7 @@ export class MemberIdentity implements ClusterIdentity {
     if (!isSameCluster(this, peer)) return refuse('refused a member of another timeline');
     if (isSuperseded(this.incarnation, peer.knownIncarnation)) {
       if (relate(this, peer) === 'same') this.#onLaterIncarnationClaimed(fromId, peer.hasLeader);
-      return refuse('refused a member that knows a later incarnation of this one');
+      return refuse('refused a peer that knows a later incarnation of this member');
     }
     if (isSuperseded(incarnation, this.latestIncarnation(fromId))) {
       // If the peer still has a leader, its cluster is continuing without entries that this member
@@ -243,7 +243,10 @@ export class MemberIdentity implements ClusterIdentity {
     void this.store
       .saveIncarnations({ ...this.store.incarnations, isRefused: true })
       .catch((err: unknown) => {
-        logger.error({ err }, 'failed to record in the data directory that it was refused');
+        logger.error(
+          { err },
+          'failed to record in the data directory that the cluster refused this member',
+        );
       })
       .then(() => this.leave(refusal));
   }
@@ -259,7 +262,7 @@ function refusalError({ published }: IncarnationRecord): MemberError {
   }
   const text =
     'the cluster knows an earlier incarnation of this member with another data directory. ' +
-    'This one lacks the votes and entries that the member has ' +
+    'This data directory lacks the votes and entries that the member has ' +
     'acknowledged. Restore the other data directory, ' +
     'or remove this member from the cluster and add a new one';
   return new MemberError('MEMBER_DATA_LOST', text);

@@ -46,7 +46,10 @@ export async function runPublisher(
     if (kv().member(memberId)) {
       const err = await attempt();
       if (err === null) return;
-      logger.debug({ err }, 'failed to publish this member, trying again');
+      logger.debug(
+        { err },
+        'failed to publish the name and client URLs of this member, trying again',
+      );
     }
     await clock.sleep(RETRY_MS);
   }

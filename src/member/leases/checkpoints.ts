@@ -136,7 +136,9 @@ export class Checkpoints {
     });
     const request = LeaseCheckpoints.encode({ term: this.#term, checkpoints });
     this.propose(CommandKind.leaseCheckpoint, request, {}, (error) => {
-      if (error) logger.debug({ err: error }, 'failed to record the time of leases, trying again');
+      if (error) {
+        logger.debug({ err: error }, 'failed to record the remaining time of leases, trying again');
+      }
       onEnd(!error);
     });
   }

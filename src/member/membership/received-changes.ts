@@ -56,7 +56,9 @@ export function checkChangeEntry(
   const { index, payload, configuration } = entry;
   if (configuration && before.outgoingVoters) {
     if (payload.length === 0 && isSame(configuration, withoutOutgoing(before))) return;
-    throw new MalformedMessageError(`entry ${index} does not end the joint change before it`);
+    throw new MalformedMessageError(
+      `entry ${index} follows a joint configuration, but does not complete that change`,
+    );
   }
   if (isMemberChange(payload) !== (configuration !== null)) {
     throw new MalformedMessageError(
@@ -71,7 +73,8 @@ export function checkChangeEntry(
   const isPossible = findChangeProblem(change, { members, removed }, Infinity) === null;
   if (isPossible && isSame(configurationAfter(members, change), configuration)) return;
   throw new MalformedMessageError(
-    `entry ${index}: the change "${changeText(change)}" does not lead to its configuration`,
+    `entry ${index}: ` +
+      `the change "${changeText(change)}" does not lead to the configuration in the entry`,
   );
 }
 

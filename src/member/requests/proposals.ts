@@ -184,7 +184,8 @@ export function writeRefusal(
   if (requestBytes + PROPOSAL_ENVELOPE_BYTES > maxRequestBytes) {
     return new MemberError(
       'MEMBER_REQUEST_TOO_LARGE',
-      `request has ${requestBytes} bytes, at most ${maxRequestBytes} with its envelope`,
+      `request has ${requestBytes} bytes, ` +
+        `which with its envelope exceeds the limit of ${maxRequestBytes} bytes`,
     );
   }
   return null;

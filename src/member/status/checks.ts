@@ -183,7 +183,7 @@ function* voters({ members, wantedVoters, hasMajority, needed }: Cluster): Gener
   }
   const { length } = members.filter((one) => !one.isLearner && one.voteChange !== 'losing');
   if (length % 2 === 0 && hasMajority) {
-    const message = `${length} voting members tolerate as many failures as ${length - 1}`;
+    const message = `${length} voting members tolerate only as many failures as ${length - 1}`;
     yield finding('VOTERS_EVEN', message);
   }
   for (const [option, group] of groupBy(members, ({ votersOption }) => votersOption)) {

@@ -62,10 +62,18 @@ const FINDINGS = {
   MEMORY_LOW: ['error', 'member', SPACE],
   REPORTED_ERROR: ['error', 'member', 'see docs/how-to/runbooks.md'],
   VOTER_DOWN: ['error', 'member', 'restart it, or replace it with `raftkv member replace`'],
-  REPLICA_DOWN: ['error', 'member', 'restart it, or start another replica, which gets its vote'],
+  REPLICA_DOWN: [
+    'error',
+    'member',
+    'restart it, or start another replica to replace it as a voter',
+  ],
   VOTER_CUT_OFF: ['error', 'member', 'check its log and its connections to its peers'],
   VOTER_STALLED: ['error', 'member', STORING],
-  LEARNER_DOWN: ['warning', 'member', 'restart or remove it; a self-managed cluster removes it'],
+  LEARNER_DOWN: [
+    'warning',
+    'member',
+    'restart or remove it; a self-managed cluster removes it automatically',
+  ],
   LEARNER_STALLED: ['warning', 'member', STORING],
   LEARNER_WAITS: ['warning', 'member', 'run `raftkv member promote` once it has caught up'],
   SHEDDING_LOAD: ['warning', 'member', 'slow that client down, or give the members more CPU time'],
@@ -80,7 +88,7 @@ const FINDINGS = {
   VOTERS_NEEDED: [
     'warning',
     'voters',
-    'bring back the other voters first. After a scale-down, lower their number with ' +
+    'bring back the other voters first. After a scale-down, lower the number of voters with ' +
       '`raftkv member set-voters`',
   ],
 
@@ -90,7 +98,11 @@ const FINDINGS = {
   BACKUPS_WORK: ['ok', 'backups', ''],
   BACKUPS_FAIL: ['error', 'backups', 'see docs/how-to/runbooks.md, "Backups fail"'],
   BACKUPS_AMBIGUOUS: ['warning', 'backups', ''],
-  RESTORING: ['error', 'backups', 'if its command hangs, run `raftkv snapshot cancel-restore`'],
+  RESTORING: [
+    'error',
+    'backups',
+    'if the restore command hangs, run `raftkv snapshot cancel-restore`',
+  ],
 } as const satisfies Record<string, Row>;
 
 export type FindingCode = keyof typeof FINDINGS;

@@ -32,7 +32,9 @@ export function ownFindings(
   });
   const undiscovered = members
     .filter(({ id }) => undiscoveredIds.includes(id))
-    .map((member) => finding('UNDISCOVERED', `its --join does not show ${shownName(member)}`));
+    .map((member) =>
+      finding('UNDISCOVERED', `cannot find ${shownName(member)} through its --join`),
+    );
   return [
     ...alarms,
     ...checkSpace(maintenance),

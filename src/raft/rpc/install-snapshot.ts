@@ -289,7 +289,7 @@ function logUnlessDiskFailed(raft: Raft, error: unknown, { index }: SnapshotMark
   if (error instanceof StorageError && !error.isFull) throw error;
   raft.ports.logger.warn(
     { err: error, index },
-    'discarded a snapshot, the leader sends another one',
+    'discarded a snapshot, the leader will send another one',
   );
 }
 

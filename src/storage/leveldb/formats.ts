@@ -169,6 +169,6 @@ function* readBlock(
     yield { key, value: entries.readBytes(valueBytes) };
   }
   if (entries.at !== entriesEnd || restartAt !== countAt) {
-    throw new RangeError('the entries do not fit the block');
+    throw new RangeError('the entries do not match the layout of their block');
   }
 }

@@ -123,7 +123,8 @@ export class Scheduler {
     }
     if (++this.#callsOfThisEvent > MAX_CALLS_PER_EVENT) {
       const failure = new Error(
-        `one event led to more than ${MAX_CALLS_PER_EVENT} others: '${label}' loops`,
+        `one event led to more than ${MAX_CALLS_PER_EVENT} others: ` +
+          `'${label}' is probably in an endless loop`,
       );
       this.fail(failure);
       throw failure;

@@ -175,5 +175,5 @@ test('rejects names that are too long to be hashed, but not such values', () => 
   const value = { key: `\\"${long}":`, more: [long] };
   assert.deepEqual(parseJson(Buffer.from(JSON.stringify(value))), value);
   const text = Buffer.from(`{"key":"\\\\", "${long}\\"" : 1}`);
-  assert.throws(() => parseJson(text), /has a name of more than 16383 characters/);
+  assert.throws(() => parseJson(text), /has a field name of more than 16383 characters/);
 });

@@ -47,7 +47,7 @@ test('a member warns while its discovery lacks another member', async () => {
       .map(({ message }) => message);
   first.hiddenUrls.add(hidden.url);
   await world.until('the warning', () => warnings().length > 0);
-  assert.deepEqual(warnings(), ['r1: its --join does not show r2']);
+  assert.deepEqual(warnings(), ['r1: cannot find r2 through its --join']);
   first.hiddenUrls.clear();
   await world.until('its end', () => warnings().length === 0);
 });
