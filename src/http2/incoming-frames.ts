@@ -327,7 +327,7 @@ export class FrameReader {
     if (preface.compare(chunk, 0, size, this.#prefaceBytes, this.#prefaceBytes + size) !== 0) {
       throw new ConnectionError(
         ErrorCode.PROTOCOL_ERROR,
-        'the connection does not begin as HTTP/2 does',
+        'the connection does not begin with the HTTP/2 preface',
       );
     }
     this.#prefaceBytes += size;

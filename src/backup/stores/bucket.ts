@@ -97,7 +97,9 @@ export class BackupBucket implements FileStore {
       // bucket, which would make a cluster bootstrap without data.
       if (!page.Name && !page.Contents) throw invalid('got no listing (is this an S3 server?)');
       for (const { Key = '', LastModified, Size = 0 } of page.Contents ?? []) {
-        if (!Key.startsWith(Prefix)) throw invalid('the listing ignores the prefix');
+        if (!Key.startsWith(Prefix)) {
+          throw invalid('the listing ignores the prefix that was requested');
+        }
         const name = Key.slice(Prefix.length);
         if (NOT_A_FILE_NAME.test(name)) continue;
         files.push({ name, modifiedTime: LastModified?.getTime() ?? 0, sizeBytes: Size });

@@ -147,7 +147,7 @@ function claimUnlessDone(
   keepMs: number,
   options: OnceOptions,
 ): Promise<Claimed | null> {
-  const wait = new Wait(context, options, `another client has not finished ${key}`);
+  const wait = new Wait(context, options, `another client has not finished the work of ${key}`);
   return wait.untilFound({ key }, async (operation) => {
     for (;;) {
       const { kv, revision } = await operation.get(key);
