@@ -1,4 +1,4 @@
-/** `detectProtocol` needs this many bytes at most, and no message from a peer is shorter. */
+/** The number of bytes to read for `detectProtocol`. No message from a peer is shorter. */
 export const START_BYTES = 8;
 
 /** TLS records: an alert, or a handshake (RFC 8446, 5.1). */
